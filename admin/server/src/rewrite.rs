@@ -10,7 +10,7 @@ use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage};
 use ringfort_admin_api::rewrite::{
     DeleteRewrite, GetRewrites, PostRewrite, RewriteInfo, RewriteKind, RewriteList, RewriteState,
 };
-use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
+use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob, Rewrites};
 use ringfort_rewrite::{key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::names::BucketName;
@@ -20,7 +20,7 @@ pub(crate) async fn list(
     _: Caller,
     _: GetRewrites,
 ) -> Result<RewriteList, ApiError> {
-    let jobs = state.catalog.rewrites().await?;
+    let jobs = Rewrites(&state.catalog).list().await?;
     let rewrites = jobs.into_iter().map(|job| describe(&state, job)).collect();
     Ok(RewriteList {
         rewrites,
@@ -59,7 +59,7 @@ pub(crate) async fn start(
             None if request.bucket.is_none() => continue,
             None => return Err(CatalogError::NoSuchBucket.into()),
         };
-        let Some(job) = catalog.start_rewrite(&bucket, action).await? else {
+        let Some(job) = Rewrites(catalog).start(&bucket, action).await? else {
             busy.push(name.as_str());
             continue;
         };
@@ -100,7 +100,10 @@ pub(crate) async fn cancel(
     caller: Caller,
     DeleteRewrite { name }: DeleteRewrite,
 ) -> Result<RewriteList, ApiError> {
-    if !state.catalog.cancel_rewrite(parse(&name)?.as_str()).await? {
+    if !Rewrites(&state.catalog)
+        .cancel(parse(&name)?.as_str())
+        .await?
+    {
         let message = "the bucket has no rewrite: `ringfort rewrite list` lists them";
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,

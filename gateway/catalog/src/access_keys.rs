@@ -6,7 +6,7 @@ use super::identities::{KeyTerms, Principal, iam_arn};
 use super::key_rules::{check_id, check_secret};
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
-use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue, Update};
+use super::registers::{ATTEMPTS_MAX, Register, Update};
 use super::role::Role;
 use super::session::Session;
 use super::shared_limit::SharedLimit;
@@ -17,7 +17,6 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "key/";
-pub(super) const READS_AT_ONCE: usize = 16;
 
 /// An access key.
 #[derive(Clone, PartialEq, Eq)]
@@ -173,9 +172,8 @@ impl Catalog {
         }
         let record = self.new_key(spec, &terms)?;
         let register = register_name(&record.id)?;
-        let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-        let swapping = self.registers.swap(&register, &found, Some(&record));
-        if found.record.is_none() && swapping.await? == CasOutcome::Changed {
+        let found: Register<KeyRecord> = self.registers.read(&register).await?;
+        if found.record.is_none() && !found.swap(Some(&record)).await? {
             return Err(CatalogError::Busy);
         }
         self.forget_keys().await
@@ -218,7 +216,7 @@ impl Catalog {
         self.check_account_id(&record.owner).await?;
         let register = register_name(&record.id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
+            let found: Register<KeyRecord> = self.registers.read(&register).await?;
             if let Some(known) = &found.record {
                 let known = self.unseal(&register, known.clone()).await?;
                 return match is_same_key(&known, &record) {
@@ -227,12 +225,7 @@ impl Catalog {
                 };
             }
             let sealed = self.seal(&register, record.clone()).await?;
-            if self
-                .registers
-                .swap(&register, &found, Some(&sealed))
-                .await?
-                == CasOutcome::Done
-            {
+            if found.swap(Some(&sealed)).await? {
                 self.forget_keys().await?;
                 return to_key(record);
             }
@@ -274,7 +267,7 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read.
     pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, CatalogError> {
-        let found: RegisterValue<KeyRecord> = self.registers.read(&register_name(id)?).await?;
+        let found: Register<KeyRecord> = self.registers.read(&register_name(id)?).await?;
         found.record.map(to_key).transpose()
     }
 
@@ -309,7 +302,7 @@ impl Catalog {
         secret.map(check_secret).transpose()?;
         let register = register_name(&key.id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
+            let found: Register<KeyRecord> = self.registers.read(&register).await?;
             let is_same = |it: &KeyRecord| it.owner == key.owner && it.created_ms == key.created_ms;
             let stored = found.record.clone().filter(is_same);
             let stored = stored.ok_or(CatalogError::NoSuchKey)?;
@@ -336,8 +329,7 @@ impl Catalog {
             }
             record.set_terms(&terms);
             let record = self.seal(&register, record).await?;
-            let swapping = self.registers.swap(&register, &found, Some(&record));
-            if swapping.await? == CasOutcome::Done {
+            if found.swap(Some(&record)).await? {
                 return Ok(());
             }
         }

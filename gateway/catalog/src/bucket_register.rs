@@ -7,7 +7,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, Register};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
@@ -104,15 +104,15 @@ impl Catalog {
     pub(super) async fn settled_bucket(
         &self,
         name: &BucketName,
-    ) -> Result<RegisterValue<BucketRecord>, CatalogError> {
+    ) -> Result<Register<BucketRecord>, CatalogError> {
         let register = register_name(name);
         for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<BucketRecord> = self.registers.read(&register).await?;
+            let found: Register<BucketRecord> = self.registers.read(&register).await?;
             match &found.record {
                 None => return Ok(found),
                 Some(record) if record.phase == BucketPhase::Live => return Ok(found),
                 // The caller that is removing it continues the scan; others do not wait for that.
-                Some(record) => match self.advance_bucket(&register, &found, record).await? {
+                Some(record) => match self.advance_bucket(&found, record).await? {
                     StepOutcome::Taken => {}
                     StepOutcome::Looking => return Err(CatalogError::Busy),
                 },
@@ -147,7 +147,7 @@ impl Catalog {
             return Ok(false);
         };
         for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<BucketRecord> = self.registers.read(register).await?;
+            let found: Register<BucketRecord> = self.registers.read(register).await?;
             let Some(record) = &found.record else {
                 return Ok(false);
             };
@@ -159,7 +159,7 @@ impl Catalog {
                 // The recovery may have lost that register.
                 self.register_feed(&next).await?;
             }
-            if self.registers.swap(register, &found, Some(&next)).await? == CasOutcome::Done {
+            if found.swap(Some(&next)).await? {
                 self.forget_bucket(&name);
                 return self.settled_bucket(&name).await.map(|_| true);
             }
@@ -170,11 +170,10 @@ impl Catalog {
     /// Advances a register that is between two states by one step. Losing the race to another caller is not an error.
     pub(super) async fn advance_bucket(
         &self,
-        register: &str,
-        found: &RegisterValue<BucketRecord>,
+        found: &Register<BucketRecord>,
         record: &BucketRecord,
     ) -> Result<StepOutcome, CatalogError> {
-        match self.step(register, found, record).await {
+        match self.step(found, record).await {
             Err(error) if is_changed(&error) => Ok(StepOutcome::Taken),
             done => done,
         }
@@ -182,8 +181,7 @@ impl Catalog {
 
     async fn step(
         &self,
-        register: &str,
-        found: &RegisterValue<BucketRecord>,
+        found: &Register<BucketRecord>,
         record: &BucketRecord,
     ) -> Result<StepOutcome, CatalogError> {
         let next = match record.phase {
@@ -213,7 +211,7 @@ impl Catalog {
             // Its last events are published and delivered with these settings.
             self.register_feed(record).await?;
         }
-        self.registers.swap(register, found, next.as_ref()).await?;
+        found.swap(next.as_ref()).await?;
         Ok(StepOutcome::Taken)
     }
 }

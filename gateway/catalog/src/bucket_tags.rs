@@ -3,8 +3,8 @@
 
 use super::buckets::Bucket;
 use super::record::BucketRecord;
-use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
-use super::{Catalog, CatalogError, bucket_register};
+use super::registers::{ATTEMPTS_MAX, Register};
+use super::{Catalog, CatalogError};
 use ringfort_types::labels::{self, Tags};
 
 impl Catalog {
@@ -34,7 +34,6 @@ impl Catalog {
         bucket: &Bucket,
         change: impl Fn(Tags) -> Result<Tags, E>,
     ) -> Result<(), E> {
-        let register = bucket_register::register_name(&bucket.name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let mut next = same(bucket, &found)?.clone();
@@ -45,7 +44,7 @@ impl Catalog {
                 return Ok(());
             }
             labels::set_tags(&mut next.extensions, &tags);
-            if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
+            if found.swap(Some(&next)).await? {
                 return Ok(());
             }
         }
@@ -56,7 +55,7 @@ impl Catalog {
 /// The record, if it belongs to the bucket that the request was checked against and not to another of the same name.
 fn same<'a>(
     bucket: &Bucket,
-    found: &'a RegisterValue<BucketRecord>,
+    found: &'a Register<BucketRecord>,
 ) -> Result<&'a BucketRecord, CatalogError> {
     let record = found.record.as_ref();
     record

@@ -10,7 +10,7 @@ use super::feed_state::FeedState;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord, RecordError};
-use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
 use super::sharing::Sharing;
 use super::snapshot_schedule::SnapshotSchedule;
 use super::snapshots::{KEEPS_BUCKET, Snapshots};
@@ -39,9 +39,6 @@ pub const SHARD_COUNT: u16 = 16;
 
 /// The most shards of a bucket. Every listing asks a majority of each.
 pub const SHARDS_MAX: u16 = 256;
-
-/// How many registers a listing of buckets reads at once.
-const READS_AT_ONCE: usize = 16;
 
 /// How many names are requested per page.
 const NAMES_A_PAGE: usize = 1000;
@@ -184,7 +181,6 @@ impl Catalog {
         configure: impl Fn(BucketRecord) -> BucketRecord,
     ) -> Result<CreateOutcome, CatalogError> {
         self.check_name_level(name)?;
-        let register = bucket_register::register_name(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
             if let Some(record) = &found.record {
@@ -203,12 +199,7 @@ impl Catalog {
                 .coordinator
                 .best_bucket_id(record.id, record.shard_count);
             let record = self.follow_settings(name, record, true).await?;
-            if self
-                .registers
-                .swap(&register, &found, Some(&record))
-                .await?
-                == CasOutcome::Done
-            {
+            if found.swap(Some(&record)).await? {
                 let bucket = Arc::new(to_bucket(name, &record)?);
                 self.live.insert(name.clone(), Arc::clone(&bucket));
                 return Ok(CreateOutcome::New(bucket));
@@ -225,7 +216,6 @@ impl Catalog {
     #[boxed]
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         let name = &bucket.name;
-        let register = bucket_register::register_name(name);
         self.live.remove(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
@@ -247,12 +237,7 @@ impl Catalog {
                 Err(error) => return Err(error),
             }
             let deleting = bucket_register::deleting(record);
-            if self
-                .registers
-                .swap(&register, &found, Some(&deleting))
-                .await?
-                == CasOutcome::Done
-            {
+            if found.swap(Some(&deleting)).await? {
                 return self.finish_delete(name, &deleting).await;
             }
         }
@@ -268,7 +253,7 @@ impl Catalog {
         let register = bucket_register::register_name(name);
         let mut attempts = 0;
         while attempts < ATTEMPTS_MAX {
-            let found: RegisterValue<BucketRecord> = self.registers.read(&register).await?;
+            let found: Register<BucketRecord> = self.registers.read(&register).await?;
             match &found.record {
                 Some(record) if record.id != deleting.id => return Ok(()),
                 None => return Ok(()),
@@ -279,7 +264,7 @@ impl Catalog {
                     return Err(CatalogError::BucketNotEmpty);
                 }
                 Some(record) => {
-                    let progress = self.advance_bucket(&register, &found, record).await?;
+                    let progress = self.advance_bucket(&found, record).await?;
                     attempts += usize::from(progress == StepOutcome::Taken);
                 }
             }

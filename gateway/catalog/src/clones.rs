@@ -4,11 +4,10 @@
 
 use crate::bucket_register::{raising, register_name};
 use crate::closed_buckets::BucketImport;
-use crate::job_claim::LeasedRecord;
 use crate::record::{BucketRecord, Record, read_extension};
-use crate::registers::Update;
-use crate::{Bucket, Catalog, CatalogError, CreateOutcome, JobClaim, Sharing, Snapshot};
-use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder};
+use crate::registers::{Register, Update};
+use crate::{Bucket, Catalog, CatalogError, CreateOutcome, Sharing, Snapshot};
+use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
@@ -93,7 +92,8 @@ pub enum CloneEnd {
 /// The job that fills a closed bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloneJob {
-    lease: Lease,
+    /// Who works on it.
+    pub lease: Lease,
     /// The bucket's name.
     pub bucket: String,
     /// Its id: a new bucket of the same name is not affected.
@@ -106,12 +106,6 @@ pub struct CloneJob {
 impl Record for CloneJob {
     fn extensions(&self) -> &Extensions {
         &self.extensions
-    }
-}
-
-impl LeasedRecord for CloneJob {
-    fn lease_mut(&mut self) -> &mut Lease {
-        &mut self.lease
     }
 }
 
@@ -247,8 +241,7 @@ impl Catalog {
     #[boxed]
     pub async fn clone_of(&self, name: &BucketName) -> Result<Option<CloneRecord>, CatalogError> {
         // The job first: it goes only after its bucket has opened.
-        let register = job_register(name.as_str());
-        let job = self.registers.read::<CloneJob>(&register).await?.record;
+        let job = self.clone_job(name.as_str()).await?.record;
         let Some(bucket) = self.settled_bucket(name).await?.record else {
             return Ok(None);
         };
@@ -273,11 +266,7 @@ impl Catalog {
         if !self.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
             return Ok(Vec::new());
         }
-        let mut jobs = Vec::new();
-        for register in self.registers.all_names(PREFIX).await? {
-            jobs.extend(self.registers.read::<CloneJob>(&register).await?.record);
-        }
-        Ok(jobs)
+        self.registers.all_records(PREFIX).await
     }
 
     /// Shuts out the job, admits clients, and records how the clone has ended.
@@ -311,8 +300,7 @@ impl Catalog {
         name: &BucketName,
         keeps_bucket: bool,
     ) -> Result<Option<CloneRecord>, CatalogError> {
-        let register = job_register(name.as_str());
-        let job = self.registers.read::<CloneJob>(&register).await?.record;
+        let job = self.clone_job(name.as_str()).await?.record;
         let bucket = self.bucket_fresh(name).await?;
         let mut cancelled = None;
         if let Some(bucket) = bucket.filter(|it| it.is_being_cloned())
@@ -332,40 +320,16 @@ impl Catalog {
         Ok(cancelled)
     }
 
-    /// Takes the lease of a bucket's clone; `None`: there is nothing to do.
+    /// The register of the job that fills a bucket.
     ///
     /// # Errors
-    /// If somebody else has the lease, or the register could not be read or changed.
-    pub async fn take_clone(
-        &self,
-        bucket: &str,
-        holder: &LeaseHolder,
-    ) -> Result<Option<JobClaim<CloneJob>>, Interrupted> {
-        let running =
-            |known: Option<&CloneJob>| known.filter(|it| it.record.progress.end.is_none()).cloned();
-        self.claim_job(job_register(bucket), holder, running).await
+    /// If it could not be read.
+    pub async fn clone_job(&self, bucket: &str) -> Result<Register<CloneJob>, CatalogError> {
+        self.registers.read(&job_register(bucket)).await
     }
 
-    /// Saves the progress. A finished job is removed, unless it is incomplete.
-    ///
-    /// # Errors
-    /// If the register could not be changed, or the job was cancelled or taken over.
-    #[boxed]
-    pub async fn save_clone(
-        &self,
-        claim: &mut JobClaim<CloneJob>,
-        progress: CloneProgress,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        if checkpoint == Checkpoint::Finish && progress.end.is_none() {
-            return Ok(self.remove_clone_job(claim.record()).await?);
-        }
-        let mut job = claim.record().clone();
-        (job.lease, job.record.progress) = (checkpoint.lease(), progress);
-        self.save_job(claim, job).await
-    }
-
-    async fn remove_clone_job(&self, job: &CloneJob) -> Result<(), CatalogError> {
+    /// Removes a job whose bucket has opened or is gone.
+    pub async fn remove_clone_job(&self, job: &CloneJob) -> Result<(), CatalogError> {
         let remove = |found: Option<CloneJob>| match found {
             Some(found) if found.bucket_id == job.bucket_id => Ok(Update::Remove(())),
             _ => Ok(Update::Keep(())),

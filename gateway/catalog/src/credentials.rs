@@ -4,10 +4,10 @@
 //! of them again after a rotation. The seeds of roles stay as they are: they are useless without the session key.
 
 use super::Catalog;
-use super::access_keys::{self, READS_AT_ONCE};
+use super::access_keys;
 use super::error::CatalogError;
 use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
-use super::registers::{ATTEMPTS_MAX, CasOutcome};
+use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE};
 use super::token_key::is_token_key;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
@@ -140,7 +140,7 @@ impl Catalog {
         for register in registers.iter().filter(|it| is_token_key(it)) {
             let found = self.registers.read::<SecretRecord>(register).await?;
             // If it has changed, another process could open it.
-            self.registers.swap(register, &found, None).await?;
+            found.swap(None).await?;
         }
         Ok(())
     }
@@ -262,7 +262,7 @@ impl Catalog {
             }
             let plain = self.unseal(register, record).await?;
             let record = self.seal(register, plain).await?;
-            if self.registers.swap(register, &found, Some(&record)).await? == CasOutcome::Done {
+            if found.swap(Some(&record)).await? {
                 return Ok(());
             }
         }

@@ -2,6 +2,7 @@
 
 use super::record::RecordError;
 use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_jobs::Interrupted;
 use ringfort_kms::KmsError;
 use ringfort_ring::level::LevelTooLow;
 
@@ -62,6 +63,12 @@ impl CatalogError {
             self,
             Self::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))
         )
+    }
+}
+
+impl From<CatalogError> for Interrupted {
+    fn from(error: CatalogError) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

@@ -10,11 +10,11 @@
 //! ```
 
 use crate::record::{Record, records};
-use crate::registers::{CasOutcome, RegisterValue, Registers};
+use crate::registers::{Register, Registers};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_coordinator::BucketRef;
+use ringfort_coordinator::{BucketRef, Listed};
 use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_types::event::KeyEvent;
@@ -22,6 +22,7 @@ use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
@@ -109,20 +110,6 @@ impl Progress {
     /// Replaces it.
     pub fn set_stuck_event(&mut self, event: Option<&StuckEvent>) {
         self.extensions.set(STUCK_EVENT, event);
-    }
-}
-
-/// A subscription's register, as it was last read or written.
-pub struct StoredProgress {
-    register: String,
-    found: RegisterValue<Progress>,
-}
-
-impl StoredProgress {
-    /// Its value.
-    #[must_use]
-    pub fn get(&self) -> Option<&Progress> {
-        self.found.record.as_ref()
     }
 }
 
@@ -224,8 +211,8 @@ impl FeedLog {
 
     /// Writes a batch unless its place is taken, and returns whether it did. Check [`FeedLog::first`] afterwards.
     pub async fn append(&self, number: u64, batch: &Batch) -> Result<bool, CatalogError> {
-        let (name, empty) = (self.batch_name(number), RegisterValue::empty());
-        Ok(self.registers.swap(&name, &empty, Some(batch)).await? == CasOutcome::Done)
+        let place = self.registers.vacant(&self.batch_name(number));
+        place.swap(Some(batch)).await
     }
 
     /// Deletes a batch that is before [`FeedLog::first`].
@@ -243,7 +230,7 @@ impl FeedLog {
         now_ms: u64,
         holder: &LeaseHolder,
     ) -> Result<Option<u64>, Interrupted> {
-        let found = self.mark().await?;
+        let mut found = self.mark().await?;
         let mut mark = found.record.clone().unwrap_or_default();
         let due = |(number, written_ms): &(u64, u64)| match *number < mark.first {
             true => 0,
@@ -258,18 +245,18 @@ impl FeedLog {
             ..mark.clone()
         };
         let oldest = self.list(mark.deleted, TRIMMED_MAX).await?;
-        let found = self.save_mark(&found, leased).await?;
+        found.save(leased).await?;
         // The replicas' clocks have dated the lease, so a gateway whose clock is ahead deletes nothing early.
-        let expired = oldest.iter().take_while(|it| due(it) <= found.written_ms());
+        let expired = oldest.iter().take_while(|it| due(it) <= found.written_ms);
         let expired: Vec<u64> = expired.map(|(number, _)| *number).collect();
         let Some(end) = expired.last().map(|last| last + 1) else {
             mark.lease = Lease::default();
-            self.save_mark(&found, mark).await?;
+            found.save(mark).await?;
             return Err(Interrupted::Superseded);
         };
         mark.first = mark.first.max(end);
         mark.lease = holder.renewal();
-        let found = self.save_mark(&found, mark.clone()).await?;
+        found.save(mark.clone()).await?;
         let deletions = stream::iter(expired).map(|number| self.delete(number).boxed());
         deletions
             .buffer_unordered(TRIMMED_AT_ONCE)
@@ -277,40 +264,13 @@ impl FeedLog {
             .await?;
         mark.deleted = end;
         mark.lease = Lease::default();
-        self.save_mark(&found, mark).await?;
+        found.save(mark).await?;
         Ok(Some(now_ms))
     }
 
-    async fn save_mark(
-        &self,
-        found: &RegisterValue<TrimMark>,
-        mark: TrimMark,
-    ) -> Result<RegisterValue<TrimMark>, Interrupted> {
-        let saved = self
-            .registers
-            .replace(&self.mark_name(), found, mark)
-            .await?;
-        saved.ok_or(Interrupted::Superseded)
-    }
-
     /// Reads a subscription's register.
-    pub async fn progress(&self, name: &str) -> Result<StoredProgress, CatalogError> {
-        let register = format!("{CURSORS}{name}");
-        let found = self.registers.read(&register).await?;
-        Ok(StoredProgress { register, found })
-    }
-
-    /// Replaces it, and returns `false` if somebody else has changed it.
-    pub async fn save_progress(
-        &self,
-        stored: &mut StoredProgress,
-        progress: Progress,
-    ) -> Result<bool, CatalogError> {
-        let written = self
-            .registers
-            .replace(&stored.register, &stored.found, progress)
-            .await?;
-        Ok(written.map(|found| stored.found = found).is_some())
+    pub async fn progress(&self, name: &str) -> Result<Register<Progress>, CatalogError> {
+        self.registers.read(&format!("{CURSORS}{name}")).await
     }
 
     pub(super) async fn remove_bookkeeping(&self) -> Result<(), CatalogError> {
@@ -326,16 +286,21 @@ impl FeedLog {
         self.registers.exists(&self.batch_name(number)).await
     }
 
-    async fn mark(&self) -> Result<RegisterValue<TrimMark>, CatalogError> {
+    async fn mark(&self) -> Result<Register<TrimMark>, CatalogError> {
         self.registers.read(&self.mark_name()).await
     }
 
     /// The first batches from a number on, and when they were written.
     async fn list(&self, from: u64, limit: usize) -> Result<Vec<(u64, u64)>, CatalogError> {
         let (prefix, from) = (self.batch_prefix(), self.batch_name(from));
-        let dated = self.registers.dated_names(&prefix, from, limit).await?;
-        let numbered = dated.into_iter().filter_map(|(name, written_ms)| {
-            Some((name.strip_prefix(&prefix)?.parse().ok()?, written_ms))
+        let page = self.registers.page(&prefix, After::At(from), None, limit);
+        let entries = page.await?.entries;
+        let numbered = entries.into_iter().filter_map(|entry| match entry {
+            Listed::Object { key, summary } => Some((
+                key.strip_prefix(&prefix)?.parse().ok()?,
+                summary.modified_ms,
+            )),
+            Listed::Uploads { .. } | Listed::Versions(_) | Listed::Prefix(_) => None,
         });
         Ok(numbered.collect())
     }

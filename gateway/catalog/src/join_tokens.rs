@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
-use super::registers::{RegisterValue, Update};
+use super::registers::{Register, Update};
 
 const PREFIX: &str = "join/";
 
@@ -49,7 +49,7 @@ impl Catalog {
         key_digest: [u8; 32],
     ) -> Result<bool, CatalogError> {
         let register = format!("{PREFIX}{}", hex::encode(token));
-        let found: RegisterValue<JoinRecord> = self.registers.read(&register).await?;
+        let found: Register<JoinRecord> = self.registers.read(&register).await?;
         let is_of = |record: JoinRecord| record.id == id && record.key_digest == key_digest;
         Ok(found.record.is_some_and(is_of))
     }

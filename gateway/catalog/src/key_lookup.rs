@@ -5,7 +5,7 @@ use super::access_keys::{AccessKey, register_name, to_key};
 use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
-use super::registers::{RegisterValue, Update};
+use super::registers::{Register, Update};
 use super::site_key::SITE_KEY_ID;
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
@@ -79,7 +79,7 @@ impl Catalog {
     }
 
     async fn key_in(&self, register: &str) -> Result<Option<AccessKey>, CatalogError> {
-        let found: RegisterValue<KeyRecord> = self.registers.read(register).await?;
+        let found: Register<KeyRecord> = self.registers.read(register).await?;
         let Some(record) = found.record else {
             return Ok(None);
         };
@@ -91,7 +91,7 @@ impl Catalog {
 
     /// Identifies the last change of a key, or of what decides its rights.
     pub(super) async fn keys_epoch(&self) -> Result<Option<Ballot>, CatalogError> {
-        Ok(self.registers.read::<EpochRecord>(EPOCH).await?.version())
+        Ok(self.registers.read::<EpochRecord>(EPOCH).await?.version)
     }
 
     /// Checks the keys' epoch every half second while keys are in use, until shutdown.

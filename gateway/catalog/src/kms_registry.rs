@@ -1,9 +1,8 @@
 //! The records of encryption keys, at `kms/<name>`.
 
-use super::access_keys::READS_AT_ONCE;
 use super::error::CatalogError;
 use super::record::{Record, records};
-use super::registers::{CasOutcome, Registers};
+use super::registers::{READS_AT_ONCE, Registers};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_kms::{Fingerprint, KeyName, KmsError, NamedKey, Registry};
@@ -79,8 +78,7 @@ impl Registry for KmsRegistry {
             }
             let extensions = known.map(|it| it.extensions.clone());
             let record = KmsRecord::new(new, extensions.unwrap_or_default());
-            let swapped = self.0.swap(&register, &found, Some(&record)).await;
-            Ok(swapped.map_err(to_kms)? == CasOutcome::Done)
+            found.swap(Some(&record)).await.map_err(to_kms)
         })
     }
 

@@ -27,7 +27,6 @@ mod feed_log;
 mod feed_state;
 mod identities;
 mod import_jobs;
-mod job_claim;
 mod join_tokens;
 mod key_cache;
 mod key_lookup;
@@ -78,7 +77,7 @@ pub use definitions::{
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
 pub use error::CatalogError;
-pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress, StuckEvent};
+pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StuckEvent};
 pub use feed_state::{FeedOwner, FeedState, Subscription};
 pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
@@ -89,8 +88,7 @@ pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
 };
 pub use identities::{KEYS_MAX, KeyNotes, QUOTAS, SessionSeed, iam_arn, read_role_arn};
-pub use import_jobs::{ImportPages, ImportRecord, StoredImport};
-pub use job_claim::JobClaim;
+pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
 pub use leading_slash::LeadingSlash;
@@ -99,8 +97,9 @@ pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use poll::CachedPoll;
 pub use quota::Quota;
 pub use rate_limit::RateLimit;
-pub use replication::ReplicationRecord;
-pub use rewrite_jobs::{RewriteAction, RewriteJob, RewriteProgress};
+pub use record::{Record, Stored, StoredValue};
+pub use registers::{Register, Registers, Update};
+pub use rewrite_jobs::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
 pub use session::{Session, SessionRole};
@@ -112,12 +111,11 @@ pub use snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, Snapshots,
     check_snapshot_name,
 };
-pub use tier_ledger::{LedgerRecord, LedgerRegister};
+pub use tier_ledger::LedgerRegister;
 
 pub use key_cache::CacheGeneration;
 use key_cache::KeyCache;
 use quick_cache::sync::Cache;
-use registers::Registers;
 use ringfort_coordinator::Coordinator;
 use ringfort_kms::{Kms, KmsConfig};
 use ringfort_policy::Policy;
@@ -216,6 +214,12 @@ impl Catalog {
     #[must_use]
     pub fn region(&self) -> &str {
         &self.region
+    }
+
+    /// The registers of the system bucket, where jobs keep their records.
+    #[must_use]
+    pub fn registers(&self) -> &Registers {
+        &self.registers
     }
 
     /// The encryption keys.

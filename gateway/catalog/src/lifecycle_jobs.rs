@@ -6,14 +6,11 @@ use super::Catalog;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::Record;
-use super::registers::RegisterValue;
-use crate::JobClaim;
-use crate::job_claim::LeasedRecord;
-use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder};
+use super::registers::Register;
+use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
-use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::AddAssign;
@@ -51,16 +48,16 @@ impl Rules {
 /// A job, at `lifecycle/<bucket id>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifecycleJob {
-    lease: Lease,
+    pub lease: Lease,
     /// The number of the day that this work is for.
     day: u64,
     /// The generation of the rules.
     generation: Generation,
     /// Whether the work is done.
-    is_done: bool,
-    /// Where to resume.
-    cursor: Vec<u8>,
-    removed: Removed,
+    pub is_done: bool,
+    /// Where to resume; empty: at the beginning.
+    pub cursor: Vec<u8>,
+    pub removed: Removed,
     extensions: Extensions,
 }
 
@@ -70,12 +67,6 @@ ringfort_pins::pin!("lifecycle-job", types: [LifecycleJob]);
 impl Record for LifecycleJob {
     fn extensions(&self) -> &Extensions {
         &self.extensions
-    }
-}
-
-impl LeasedRecord for LifecycleJob {
-    fn lease_mut(&mut self) -> &mut Lease {
-        &mut self.lease
     }
 }
 
@@ -118,18 +109,6 @@ impl AddAssign for Removed {
 }
 
 impl LifecycleJob {
-    /// Where to resume; empty: at the beginning.
-    #[must_use]
-    pub fn cursor(&self) -> &[u8] {
-        &self.cursor
-    }
-
-    /// What was removed so far.
-    #[must_use]
-    pub fn removed(&self) -> Removed {
-        self.removed
-    }
-
     /// The record that starts or resumes a day's work; `None`: it is done.
     fn prepare(
         known: Option<&Self>,
@@ -138,7 +117,7 @@ impl LifecycleJob {
     ) -> Option<Self> {
         let digest = (RULES_DIGEST, digest.to_vec());
         let fresh = Self {
-            lease: Lease::default(),
+            lease: known.map(|it| it.lease).unwrap_or_default(),
             day,
             generation,
             is_done: false,
@@ -166,60 +145,28 @@ impl LifecycleJob {
             _ => Some(fresh),
         }
     }
-}
 
-impl Catalog {
-    /// Claims a day's work on a bucket's rules; `None`: it is done.
-    ///
-    /// # Errors
-    /// If somebody else has the lease, or the register could not be read or changed.
-    pub async fn take_lifecycle_job(
-        &self,
+    /// Reads a bucket's register. Also returns the record that starts or resumes the day's work, unless that is done.
+    pub async fn read(
+        catalog: &Catalog,
         bucket: &Bucket,
         day: u64,
-        holder: &LeaseHolder,
-    ) -> Result<Option<JobClaim<LifecycleJob>>, Interrupted> {
-        let prepare =
-            |known: Option<&LifecycleJob>| LifecycleJob::prepare(known, Rules::of(bucket), day);
-        self.claim_job(register_of(bucket.reference.id), holder, prepare)
-            .await
-    }
-
-    /// Saves the progress.
-    ///
-    /// # Errors
-    /// If the register could not be changed, or somebody else has taken over the job.
-    pub async fn save_lifecycle_job(
-        &self,
-        claim: &mut JobClaim<LifecycleJob>,
-        (cursor, removed): (Vec<u8>, Removed),
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let is_done = checkpoint == Checkpoint::Finish;
-        let record = LifecycleJob {
-            lease: checkpoint.lease(),
-            is_done,
-            cursor: if is_done { Vec::new() } else { cursor },
-            removed,
-            ..claim.record().clone()
-        };
-        self.save_job(claim, record).await
+    ) -> Result<(Register<Self>, Option<Self>), CatalogError> {
+        let name = register_of(bucket.reference.id);
+        let register = catalog.registers().read::<Self>(&name).await?;
+        let next = Self::prepare(register.record.as_ref(), Rules::of(bucket), day);
+        Ok((register, next))
     }
 
     /// Deletes the jobs of buckets that no longer have rules.
-    ///
-    /// # Errors
-    /// If a register could not be read or changed.
-    #[boxed]
-    pub async fn forget_lifecycle_jobs(
-        &self,
+    pub async fn forget_others(
+        catalog: &Catalog,
         with_rules: &BTreeSet<BucketId>,
     ) -> Result<(), CatalogError> {
-        let kept: BTreeSet<String> = with_rules.iter().map(|id| register_of(*id)).collect();
-        for register in self.registers.all_names(PREFIX).await? {
-            if !kept.contains(&register) {
-                let found: RegisterValue<LifecycleJob> = self.registers.read(&register).await?;
-                self.registers.swap(&register, &found, None).await?;
+        let kept: BTreeSet<String> = with_rules.iter().map(BucketId::to_string).collect();
+        for id in catalog.registers().names_below(PREFIX).await? {
+            if !kept.contains(&id) {
+                catalog.registers().remove(&format!("{PREFIX}{id}")).await?;
             }
         }
         Ok(())
@@ -233,7 +180,6 @@ fn register_of(bucket: BucketId) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
-    use super::super::record;
     use super::*;
 
     const RULES: Rules = rules(3, 0);
@@ -299,10 +245,11 @@ mod tests {
             holder: [1; 16],
             until_ms: 1_100,
         };
-        // The version, the holder, 1,100 ms, the day, the generation, and "not done".
-        let start = [&[1][..], &[1; 16], &[0xcc, 8, 7, 3, 0]].concat();
-        assert!(record::encode(&job).starts_with(&start));
-        assert_eq!(record::decode(&record::encode(&job)), Ok(job));
+        // The holder, 1,100 ms, the day, the generation, and "not done".
+        let start = [&[1; 16][..], &[0xcc, 8, 7, 3, 0]].concat();
+        let bytes = postcard::to_allocvec(&job).unwrap();
+        assert!(bytes.starts_with(&start));
+        assert_eq!(postcard::from_bytes(&bytes), Ok(job));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::error::CatalogError;
 use super::key_rules::check_owner;
 use super::rate_limit::RateLimit;
 use super::record::{BucketRecord, Record, RecordError, read_extension};
-use super::registers::{RegisterValue, Update};
+use super::registers::{Register, Update};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
@@ -158,8 +158,7 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read.
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
-        let found: RegisterValue<AccountRecord> =
-            self.registers.read(&register_of(account)).await?;
+        let found: Register<AccountRecord> = self.registers.read(&register_of(account)).await?;
         Ok(found.record.map(|record| record.quota).unwrap_or_default())
     }
 
@@ -182,8 +181,7 @@ impl Catalog {
         if self.level().is_some_and(|it| it < level) {
             return Ok(RateLimit::default());
         }
-        let found: RegisterValue<AccountRecord> =
-            self.registers.read(&register_of(account)).await?;
+        let found: Register<AccountRecord> = self.registers.read(&register_of(account)).await?;
         let limits = found.record.map(AccountRecord::limits).transpose()?;
         Ok(limits.map(|(.., limit)| limit).unwrap_or_default())
     }

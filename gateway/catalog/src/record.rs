@@ -25,12 +25,28 @@ pub enum RecordError {
     Malformed(String),
 }
 
-/// What a register of the system bucket holds.
-pub(super) trait Record:
-    Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync
-{
+/// Plain data that can be stored.
+pub trait StoredValue: Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync {}
+
+impl<T: Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync> StoredValue for T {}
+
+/// What a register holds.
+pub trait Record: StoredValue {
     /// The fields added by later releases.
     fn extensions(&self) -> &Extensions;
+}
+
+/// The record of a value that has no extensions of its own.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Stored<T> {
+    pub value: T,
+    pub extensions: Extensions,
+}
+
+impl<T: StoredValue> Record for Stored<T> {
+    fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
 }
 
 /// A bucket, at `bucket/<name>`.

@@ -2,7 +2,7 @@
 //! defines.
 
 use crate::bucket_register::raising;
-use crate::record::Record;
+use crate::record::{Stored, StoredValue};
 use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_s3::replication::{Replication, ReplicationDestination};
@@ -10,33 +10,12 @@ use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::encode;
 use ringfort_types::form::ExtensionTag;
-use ringfort_types::manifest::Extensions;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 /// Backups leave these registers out: they describe objects, which loading a backup does not bring back.
 pub(crate) const PREFIX: &str = "replication/";
 
-/// A value in one of replication's registers.
-pub trait ReplicationRecord:
-    Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync
-{
-}
-
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Stored<T> {
-    value: T,
-    extensions: Extensions,
-}
-
 #[cfg(test)]
 ringfort_pins::pin!("replication-envelope", types: [Stored<()>]);
-
-impl<T: ReplicationRecord> Record for Stored<T> {
-    fn extensions(&self) -> &Extensions {
-        &self.extensions
-    }
-}
 
 impl Catalog {
     /// Replaces a bucket's replication rules; `None` removes them.
@@ -93,18 +72,14 @@ impl Catalog {
             return Ok(Vec::new());
         }
         let prefix = format!("{PREFIX}{folder}");
-        let mut names = self.registers.all_names(&prefix).await?;
-        for name in &mut names {
-            name.drain(..prefix.len());
-        }
-        Ok(names)
+        self.registers.names_below(&prefix).await
     }
 
     /// A record, if it exists.
     ///
     /// # Errors
     /// If the register could not be read.
-    pub async fn replication_record<T: ReplicationRecord>(
+    pub async fn replication_record<T: StoredValue>(
         &self,
         name: &str,
     ) -> Result<Option<T>, CatalogError> {
@@ -117,7 +92,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read or changed.
-    pub async fn update_replication_record<T: ReplicationRecord, R>(
+    pub async fn update_replication_record<T: StoredValue, R>(
         &self,
         name: &str,
         change: impl Fn(&mut Option<T>) -> R,

@@ -2,16 +2,14 @@
 //! poll only those with work left.
 
 use crate::error::CatalogError;
-use crate::job_claim::LeasedRecord;
 use crate::record::Record;
-use crate::registers::Update;
-use crate::{Bucket, Catalog, JobClaim};
-use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder};
+use crate::registers::{Register, Update};
+use crate::{Bucket, Catalog};
+use ringfort_jobs::Lease;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::Extensions;
-use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -89,41 +87,40 @@ impl Record for RewriteJob {
     }
 }
 
-impl LeasedRecord for RewriteJob {
-    fn lease_mut(&mut self) -> &mut Lease {
-        &mut self.lease
-    }
-}
+/// The rewrites of a cluster.
+#[derive(Clone, Copy)]
+pub struct Rewrites<'a>(pub &'a Catalog);
 
-impl Catalog {
+impl Rewrites<'_> {
     /// Starts a rewrite. One with the same action starts over: a key may have been rotated again. Returns `None` if the bucket is
     /// busy with another action.
     ///
     /// # Errors
     /// `Invalid` below the feature level; or if the register could not be read or changed.
-    pub async fn start_rewrite(
-        &self,
+    pub async fn start(
+        self,
         bucket: &Bucket,
         action: RewriteAction,
     ) -> Result<Option<RewriteJob>, CatalogError> {
-        self.require(ExtensionTag::REWRITES, "a rewrite")?;
+        self.0.require(ExtensionTag::REWRITES, "a rewrite")?;
         let job = RewriteJob {
             lease: Lease::default(),
             bucket: bucket.name.as_str().to_owned(),
             bucket_id: bucket.reference.id,
             action,
-            started_ms: self.coordinator.environment().now_ms(),
+            started_ms: self.0.coordinator().environment().now_ms(),
             is_done: false,
             progress: RewriteProgress::default(),
             extensions: Extensions::new(),
         };
-        let is_free = |known: Option<&RewriteJob>| {
-            known
-                .is_none_or(|it| it.is_done || it.action == action || it.bucket_id != job.bucket_id)
+        let start = |known: Option<RewriteJob>| match known {
+            Some(it) if !it.is_done && it.action != action && it.bucket_id == job.bucket_id => {
+                Ok::<_, CatalogError>(Update::Keep(false))
+            }
+            _ => Ok(Update::Set(job.clone(), true)),
         };
-        let is_started = self
-            .replace_rewrite(ACTIVE, &job.bucket, Some(&job), is_free)
-            .await?;
+        let register = format!("{ACTIVE}{}", job.bucket);
+        let is_started = self.0.registers().update(&register, start).await?;
         Ok(is_started.then_some(job))
     }
 
@@ -131,12 +128,11 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read or changed.
-    pub async fn cancel_rewrite(&self, bucket: &str) -> Result<bool, CatalogError> {
+    pub async fn cancel(self, bucket: &str) -> Result<bool, CatalogError> {
         let mut was_known = false;
         for prefix in [ACTIVE, FINISHED] {
-            was_known |= self
-                .replace_rewrite(prefix, bucket, None, |known| known.is_some())
-                .await?;
+            let register = format!("{prefix}{bucket}");
+            was_known |= self.0.registers().remove(&register).await?;
         }
         Ok(was_known)
     }
@@ -145,15 +141,12 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
-    #[boxed]
-    pub async fn rewrites(&self) -> Result<Vec<RewriteJob>, CatalogError> {
+    pub async fn list(self) -> Result<Vec<RewriteJob>, CatalogError> {
         let mut jobs = BTreeMap::new();
         // In the order in which a job moves, so that none is missed.
         for prefix in [ACTIVE, FINISHED] {
-            for register in self.registers.all_names(prefix).await? {
-                if let Some(job) = self.registers.read::<RewriteJob>(&register).await?.record {
-                    jobs.entry(job.bucket.clone()).or_insert(job);
-                }
+            for job in self.0.registers().all_records::<RewriteJob>(prefix).await? {
+                jobs.entry(job.bucket.clone()).or_insert(job);
             }
         }
         Ok(jobs.into_values().collect())
@@ -163,73 +156,27 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
-    pub async fn buckets_to_rewrite(&self) -> Result<Vec<String>, CatalogError> {
-        if !self.supports(ExtensionTag::REWRITES) {
+    pub async fn unfinished(self) -> Result<Vec<String>, CatalogError> {
+        if !self.0.supports(ExtensionTag::REWRITES) {
             return Ok(Vec::new());
         }
-        let registers = self.registers.all_names(ACTIVE).await?;
-        Ok(registers
-            .iter()
-            .filter_map(|it| it.strip_prefix(ACTIVE))
-            .map(str::to_owned)
-            .collect())
+        self.0.registers().names_below(ACTIVE).await
     }
 
-    /// Takes the lease of a bucket's rewrite; `None`: there is none.
-    ///
-    /// # Errors
-    /// If somebody else has the lease, or the register could not be read or changed.
-    pub async fn take_rewrite(
-        &self,
-        bucket: &str,
-        holder: &LeaseHolder,
-    ) -> Result<Option<JobClaim<RewriteJob>>, Interrupted> {
-        let register = format!("{ACTIVE}{bucket}");
-        self.claim_job(register, holder, |known| known.cloned())
-            .await
+    /// The register of a bucket's unfinished rewrite.
+    pub async fn register(self, bucket: &str) -> Result<Register<RewriteJob>, CatalogError> {
+        self.0.registers().read(&format!("{ACTIVE}{bucket}")).await
     }
 
-    /// Saves the progress.
-    ///
-    /// # Errors
-    /// If a register could not be changed, or the job was cancelled, restarted or taken over.
-    #[boxed]
-    pub async fn save_rewrite(
-        &self,
-        claim: &mut JobClaim<RewriteJob>,
-        progress: RewriteProgress,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let job = RewriteJob {
-            lease: checkpoint.lease(),
-            is_done: checkpoint == Checkpoint::Finish,
-            progress,
-            ..claim.record().clone()
-        };
-        self.save_job(claim, job.clone()).await?;
-        if job.is_done {
-            self.replace_rewrite(FINISHED, &job.bucket, Some(&job), |_| true)
-                .await?;
-            self.replace_rewrite(ACTIVE, &job.bucket, None, |known| known == Some(&job))
-                .await?;
+    /// Moves a finished rewrite out of the registers that gateways poll, unless it has been started again.
+    pub async fn archive(self, bucket: &str) -> Result<(), CatalogError> {
+        let active = self.register(bucket).await?;
+        if let Some(job) = active.record.clone().filter(|it| it.is_done) {
+            let set = |_: Option<RewriteJob>| Ok::<_, CatalogError>(Update::Set(job.clone(), ()));
+            let finished = format!("{FINISHED}{bucket}");
+            self.0.registers().update(&finished, set).await?;
+            active.remove().await?;
         }
         Ok(())
-    }
-
-    /// Returns whether `may_replace` allowed it.
-    async fn replace_rewrite(
-        &self,
-        prefix: &str,
-        bucket: &str,
-        new: Option<&RewriteJob>,
-        may_replace: impl Fn(Option<&RewriteJob>) -> bool,
-    ) -> Result<bool, CatalogError> {
-        let register = format!("{prefix}{bucket}");
-        let replace = move |found: Option<RewriteJob>| match new {
-            _ if !may_replace(found.as_ref()) => Ok(Update::Keep(false)),
-            Some(job) => Ok(Update::Set(job.clone(), true)),
-            None => Ok(Update::Remove(true)),
-        };
-        self.registers.update(&register, replace).await
     }
 }

@@ -6,6 +6,7 @@ use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy}
 use super::quota::{self, Quota};
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
 use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
+use crate::registers::READS_AT_ONCE;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
@@ -14,8 +15,6 @@ use ringfort_s3::names::BucketName;
 use ringfort_types::form::{ExtensionTag, version_of};
 use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
-
-const READS_AT_ONCE: usize = 16;
 
 /// A register from a backup that can be loaded.
 pub enum BackupEntry {

@@ -3,7 +3,7 @@
 use super::bucket_register::{raising, register_name};
 use super::buckets::Bucket;
 use super::record::{BucketRecord, RecordError, read_extension};
-use super::registers::{ATTEMPTS_MAX, CasOutcome};
+use super::registers::ATTEMPTS_MAX;
 use super::{Catalog, CatalogError};
 use parking_lot::Mutex;
 use ringfort_ring::level::{self, Level, LevelTooLow};
@@ -195,7 +195,6 @@ impl Catalog {
         bucket: &Bucket,
         change: impl Fn(&BucketRecord) -> Result<Option<BucketRecord>, CatalogError>,
     ) -> Result<(), CatalogError> {
-        let register = register_name(&bucket.name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let record = match &found.record {
@@ -211,7 +210,7 @@ impl Catalog {
                 return Err(CatalogError::InvalidState(TOO_MANY_SETTINGS));
             }
             let next = self.follow_settings(&bucket.name, next, false).await?;
-            if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
+            if found.swap(Some(&next)).await? {
                 self.forget_bucket(&bucket.name);
                 return self.settled_bucket(&bucket.name).await.map(drop);
             }

@@ -1,7 +1,7 @@
 //! Admin API sessions that ended before their expiry: one register per identity, so that a copied cookie stops working too.
 
 use crate::record::{Record, records};
-use crate::registers::{RegisterValue, Update};
+use crate::registers::{Register, Update};
 use crate::{Catalog, CatalogError};
 use ringfort_ring::level::Level;
 use ringfort_types::extensions::Extensions;
@@ -74,7 +74,7 @@ impl Catalog {
         identity: &str,
         session: SessionId,
     ) -> Result<bool, CatalogError> {
-        let found: RegisterValue<SignOutRecord> =
+        let found: Register<SignOutRecord> =
             self.registers.read(&format!("{PREFIX}{identity}")).await?;
         Ok(found.record.is_some_and(|record| record.contains(session)))
     }

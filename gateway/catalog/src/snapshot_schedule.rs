@@ -2,11 +2,10 @@
 //!
 //! The registers also tell gateways which buckets have a schedule, so that they need not read every bucket often.
 
-use crate::job_claim::LeasedRecord;
 use crate::record::{BucketRecord, Record, RecordError, read_extension};
-use crate::registers::RegisterValue;
-use crate::{Bucket, Catalog, CatalogError, JobClaim, SNAPSHOTS_MAX, Snapshot, SnapshotError};
-use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
+use crate::registers::Register;
+use crate::{Bucket, Catalog, CatalogError, SNAPSHOTS_MAX, Snapshot, SnapshotError};
+use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::time::amz_date;
@@ -48,20 +47,14 @@ pub struct ScheduleProgress {
 /// A schedule's job, at `snapshot-schedule/<bucket>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleJob {
-    lease: Lease,
-    progress: ScheduleProgress,
+    pub lease: Lease,
+    pub progress: ScheduleProgress,
     extensions: Extensions,
 }
 
 impl Record for ScheduleJob {
     fn extensions(&self) -> &Extensions {
         &self.extensions
-    }
-}
-
-impl LeasedRecord for ScheduleJob {
-    fn lease_mut(&mut self) -> &mut Lease {
-        &mut self.lease
     }
 }
 
@@ -148,11 +141,10 @@ impl Catalog {
     /// # Errors
     /// If it could not be read or written.
     pub async fn add_schedule_job(&self, bucket: &BucketName) -> Result<(), CatalogError> {
-        let register = register_of(bucket);
-        let found: RegisterValue<ScheduleJob> = self.registers.read(&register).await?;
+        let found = self.schedule_job(bucket).await?;
         if found.record.is_none() {
             let new = ScheduleJob::default();
-            self.registers.swap(&register, &found, Some(&new)).await?;
+            found.swap(Some(&new)).await?;
         }
         Ok(())
     }
@@ -175,48 +167,15 @@ impl Catalog {
         Ok(names.filter_map(|it| BucketName::parse(it).ok()).collect())
     }
 
-    /// How far a bucket's schedule is; `None` if it has no job.
+    /// The register of a schedule's job.
     ///
     /// # Errors
-    /// If the register could not be read.
-    pub async fn schedule_progress(
+    /// If it could not be read.
+    pub async fn schedule_job(
         &self,
         bucket: &BucketName,
-    ) -> Result<Option<ScheduleProgress>, CatalogError> {
-        let found: RegisterValue<ScheduleJob> = self.registers.read(&register_of(bucket)).await?;
-        Ok(found.record.map(|job| job.progress))
-    }
-
-    /// Claims a schedule's job, if its progress is still `seen`.
-    ///
-    /// # Errors
-    /// If somebody else has the lease or has advanced the job, or the register could not be read or changed.
-    pub async fn take_schedule_job(
-        &self,
-        bucket: &BucketName,
-        seen: ScheduleProgress,
-        holder: &LeaseHolder,
-    ) -> Result<JobClaim<ScheduleJob>, Interrupted> {
-        let prepare = |known: Option<&ScheduleJob>| known.filter(|it| it.progress == seen).cloned();
-        let claim = self.claim_job(register_of(bucket), holder, prepare).await?;
-        claim.ok_or(Interrupted::Superseded)
-    }
-
-    /// Saves the progress, and releases the lease.
-    ///
-    /// # Errors
-    /// If the register could not be changed, or somebody else has taken over the job.
-    pub async fn release_schedule_job(
-        &self,
-        mut claim: JobClaim<ScheduleJob>,
-        progress: ScheduleProgress,
-    ) -> Result<(), Interrupted> {
-        let record = ScheduleJob {
-            lease: Lease::default(),
-            progress,
-            ..claim.record().clone()
-        };
-        self.save_job(&mut claim, record).await
+    ) -> Result<Register<ScheduleJob>, CatalogError> {
+        self.registers.read(&register_of(bucket)).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the buckets that use snapshots. A store may have very many others, so it reads each of those only once per change.
 
 use crate::bucket_register::{PREFIX, bucket_name};
+use crate::registers::READS_AT_ONCE;
 use crate::{Bucket, Catalog, CatalogError, Snapshots};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -9,8 +10,6 @@ use ringfort_ring::id::Era;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-const READS_AT_ONCE: usize = 16;
 
 /// A state of a bucket's register. The era counts, because the first read after a recovery may add a hold.
 type RegisterState = (String, Ballot, Era);

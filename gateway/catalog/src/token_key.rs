@@ -4,7 +4,7 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::key_cache::CacheGeneration;
 use super::record::SecretRecord;
-use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, Register};
 use std::sync::{Arc, OnceLock};
 
 const LISTINGS: &str = "secret/list-tokens";
@@ -51,7 +51,7 @@ impl Catalog {
             return Ok(Arc::clone(key));
         }
         for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<SecretRecord> = self.registers.read(register).await?;
+            let found: Register<SecretRecord> = self.registers.read(register).await?;
             if let Some(record) = found.record {
                 let key: Arc<[u8]> = self.unseal(register, record).await?.secret.into();
                 return Ok(Arc::clone(known.get_or_init(|| key)));
@@ -64,8 +64,7 @@ impl Catalog {
             };
             let record = self.seal(register, record).await?;
             // Read again either way: the register holds the key, whoever wrote it.
-            let (CasOutcome::Done | CasOutcome::Changed) =
-                self.registers.swap(register, &found, Some(&record)).await?;
+            found.swap(Some(&record)).await?;
         }
         Err(CatalogError::Busy)
     }

@@ -35,7 +35,7 @@ impl Feeds {
                 // Its last events may still be in outboxes.
                 let end = self.barrier(bucket).await?;
                 let stored = self.catalog().feed_log(log).progress(name).await?;
-                if progress_of(subscription, stored.get()).next < end {
+                if progress_of(subscription, stored.record.as_ref()).next < end {
                     return Ok(true);
                 }
             }

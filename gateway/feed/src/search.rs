@@ -103,14 +103,15 @@ impl Feeds {
         let log = self.catalog().feed_log(log);
         for _ in 0..CONFLICTS_MAX {
             let mut stored = log.progress(name).await?;
-            let Some(progress) = stored.get().filter(|it| it.last_gap_ms.is_some()) else {
+            let Some(progress) = stored.record.as_ref().filter(|it| it.last_gap_ms.is_some())
+            else {
                 return Ok(false);
             };
             let progress = Progress {
                 last_gap_ms: None,
                 ..progress.clone()
             };
-            if log.save_progress(&mut stored, progress).await? {
+            if stored.replace(progress).await? {
                 return Ok(true);
             }
         }
@@ -141,7 +142,10 @@ impl Feeds {
             .iter()
             .filter(|it| is_reported(&it.name))
         {
-            let progress = progress_of(subscription, log.progress(&subscription.name).await?.get());
+            let progress = progress_of(
+                subscription,
+                log.progress(&subscription.name).await?.record.as_ref(),
+            );
             let mut status = self
                 .look_ahead(&log, bucket, &subscription.name, &progress)
                 .await?;

@@ -40,7 +40,7 @@ impl Feeds {
         let log = self.catalog().feed_log(log_id);
         for _ in 0..CONFLICTS_MAX {
             let mut stored = log.progress(name).await?;
-            let Some(mut progress) = stored.get().cloned() else {
+            let Some(mut progress) = stored.record.clone() else {
                 return Ok(None);
             };
             let Some(mut event) = progress.stuck_event().filter(|it| it.id == id) else {
@@ -53,7 +53,7 @@ impl Feeds {
             progress.set_stuck_event(Some(&event));
             (progress.last_error, progress.failures) = (None, 0);
             // The gateway that delivers fails to save its own copy, and begins again with this one.
-            if log.save_progress(&mut stored, progress).await? {
+            if stored.replace(progress).await? {
                 return Ok(Some((owner.bucket.name.as_str().to_owned(), event)));
             }
         }

@@ -76,7 +76,7 @@ impl Feeds {
         let mut subscriptions = Vec::new();
         for subscription in &bucket.feed.subscriptions {
             let stored = log.progress(&subscription.name).await?;
-            let progress = progress_of(subscription, stored.get());
+            let progress = progress_of(subscription, stored.record.as_ref());
             let mut status = self
                 .look_ahead(&log, bucket, &subscription.name, &progress)
                 .await?;

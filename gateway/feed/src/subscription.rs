@@ -9,7 +9,7 @@ use crate::{Consumer, Delivery, Feeds, Gap, LEASE, SubscriptionKey, metrics};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, StoredProgress, StuckEvent};
+use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, Register, StuckEvent};
 use ringfort_jobs::{
     Backoff, Interrupted, ItemName, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step,
     UNDELIVERED,
@@ -111,7 +111,7 @@ impl Feeds {
             // The name has been taken again since the bucket was read.
             return Err(Interrupted::Superseded);
         }
-        let mut progress = progress_of(subscription, stored.get());
+        let mut progress = progress_of(subscription, stored.record.as_ref());
         let status = self
             .look_ahead(&log, &owner.bucket, name, &progress)
             .await?;
@@ -159,7 +159,7 @@ struct HeldSubscription<'a> {
     consumer: &'a Arc<dyn Consumer>,
     holder: &'a LeaseHolder,
     owner: FeedOwner,
-    stored: StoredProgress,
+    stored: Register<Progress>,
     progress: Progress,
 }
 
@@ -370,13 +370,7 @@ impl HeldSubscription<'_> {
 
     async fn save(&mut self, lease: Lease) -> Result<(), Interrupted> {
         self.progress.lease = lease;
-        let log = self.feeds.catalog().feed_log(self.key.0);
-        let saved = log
-            .save_progress(&mut self.stored, self.progress.clone())
-            .await;
-        if !saved? {
-            return Err(Interrupted::Superseded);
-        }
+        self.stored.save(self.progress.clone()).await?;
         let status = self
             .feeds
             .status_behind(&self.owner.bucket, &self.key.1, &self.progress);

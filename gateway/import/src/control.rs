@@ -2,7 +2,7 @@
 
 use crate::consent::Consent;
 use crate::job::{Goal, Job};
-use crate::{ImportError, SourceClient, buckets, exports, progress, source};
+use crate::{ImportError, SourceClient, buckets, exports, progress, record, source};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::import::{
     ImportAction, ImportConsent, ImportInfo, ImportReport, StartImport,
@@ -73,7 +73,7 @@ impl Imports<'_> {
             let started = new.clone().start(known);
             started.inspect(|job| consent.store(job, extensions))
         };
-        let job = self.0.update_import(name, start).await?;
+        let job = record::update(self.0, name, start).await?;
         Ok(job.info(name, self.now_ms()))
     }
 
@@ -109,9 +109,7 @@ impl Imports<'_> {
                 .apply(action, self.now_ms())
                 .inspect(|job| consent.store(job, extensions))
         };
-        Ok(self
-            .0
-            .update_import(name, change)
+        Ok(record::update(self.0, name, change)
             .await?
             .info(name, self.now_ms()))
     }
@@ -124,7 +122,7 @@ impl Imports<'_> {
     /// All imports, by name.
     pub async fn list(self) -> Result<Vec<ImportInfo>, ImportError> {
         let mut imports = Vec::new();
-        for name in self.0.import_names().await? {
+        for name in self.0.registers().names_below(record::PREFIX).await? {
             imports.push(self.info(&name).await?);
         }
         Ok(imports)
@@ -133,7 +131,7 @@ impl Imports<'_> {
     /// The imports that have not ended, by name. Dry runs leave nothing behind, and are left out.
     pub async fn unfinished(self) -> Result<Vec<ImportInfo>, ImportError> {
         let mut imports = Vec::new();
-        for name in self.0.import_names().await? {
+        for name in self.0.registers().names_below(record::PREFIX).await? {
             let job = self.find(&name).await?;
             let job = job.filter(|it| !it.is_over() && it.goal != Goal::DryRun);
             imports.extend(job.map(|it| it.info(&name, self.now_ms())));
@@ -172,7 +170,7 @@ impl Imports<'_> {
                 "an import's name has 1 to {NAME_CHARS_MAX} letters, digits, hyphens and underscores"
             )));
         }
-        Ok(self.0.import(name).await?.map(|it| it.job))
+        Ok(record::read(self.0, name).await?.record.map(|it| it.job))
     }
 
     fn now_ms(self) -> u64 {

@@ -2,7 +2,6 @@
 
 use crate::ImportError;
 use ringfort_admin_api::import::{ImportAction, ImportAmount, ImportInfo, ImportState};
-use ringfort_catalog::StoredImport;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,12 +20,6 @@ pub(crate) struct Job {
     pub(crate) cursor: Cursor,
     pub(crate) error: Option<String>,
 }
-
-#[cfg(test)]
-ringfort_pins::pin!(
-    "import-job",
-    types: [ringfort_catalog::ImportRecord<Job>, ringfort_admin_api::import::ImportItem],
-);
 
 /// What the operator has asked for last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,13 +85,12 @@ pub(crate) struct Cursor {
     pub(crate) fingerprint: u64,
 }
 
-impl StoredImport for Job {
-    fn has_work(&self) -> bool {
+impl Job {
+    /// Whether a gateway should work on it.
+    pub(crate) fn has_work(&self) -> bool {
         self.state().is_busy()
     }
-}
 
-impl Job {
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Done | Phase::Cancelled)
     }

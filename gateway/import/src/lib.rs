@@ -23,6 +23,7 @@ pub mod metrics;
 mod origin;
 mod pass;
 mod progress;
+mod record;
 mod source;
 mod survey;
 mod sync;

@@ -8,12 +8,13 @@ use crate::error::WorkError;
 use crate::job::{Job, Phase};
 use crate::pass::Pass;
 use crate::progress::{self, Progress};
+use crate::record::{self, ImportRecord};
 use crate::{SourceClient, buckets, source};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
-use ringfort_catalog::CachedPoll;
-use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
+use ringfort_catalog::{CachedPoll, Register};
+use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_jobs::{
     Backoff, Heartbeat, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule,
     SharedJob, Step, report, schedule,
@@ -33,7 +34,11 @@ pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(1);
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 const PAGES_AT_ONCE: usize = 16;
 
-type Claim = JobClaim<ImportRecord<Job>>;
+/// An import's register, and the record that this process last wrote to it.
+struct Claim {
+    register: Register<ImportRecord>,
+    record: ImportRecord,
+}
 
 /// Works on all imports. Never returns.
 #[boxed]
@@ -125,7 +130,7 @@ impl ImportJob {
             phase: Phase::Cancelled,
             ..Job::default()
         };
-        let record = self.catalog.import::<Job>(&worker.name).await?;
+        let record = record::read(&self.catalog, &worker.name).await?.record;
         let job = record.map_or(cancelled, |it| it.job);
         let report = Some(job.pass.report);
         let is_pruned = self.unfinished.lock().get(&worker.name) == Some(&report);
@@ -160,11 +165,11 @@ impl Renew for PhaseRecord<'_> {
 
     async fn renew(&mut self, lease: Lease) -> Result<(), Interrupted> {
         let position = |claim: &Claim| {
-            let job = &claim.record().job;
+            let job = &claim.record.job;
             (job.phase, job.cursor.checked)
         };
         let activity = |claim: &Claim| {
-            let job = &claim.record().job;
+            let job = &claim.record.job;
             (job.cursor.bytes_ahead, job.info("", 0).total)
         };
         let before = position(self.claim);
@@ -182,22 +187,26 @@ impl Renew for PhaseRecord<'_> {
 impl Worker {
     /// Runs the phases that are left, if any.
     async fn run_pass(&self, holder: &LeaseHolder) -> Result<(), Interrupted> {
-        let Some(mut claim) = self.catalog.take_import::<Job>(&self.name, holder).await? else {
+        let mut register = record::read(&self.catalog, &self.name).await?;
+        let Some(mut record) = register.record.clone().filter(|it| it.job.has_work()) else {
             return Ok(());
         };
-        while claim.record().job.has_work() {
+        record.lease = holder.acquire(record.lease)?;
+        register.save(record.clone()).await?;
+        let mut claim = Claim { register, record };
+        while claim.record.job.has_work() {
             self.run_phase(&mut claim, holder).await?;
         }
-        let Job { phase, pass, .. } = &claim.record().job;
+        let Job { phase, pass, .. } = &claim.record.job;
         tracing::info!(import = %self.name, ?phase, copied = pass.copied.versions, failed = pass.failed, "finished a pass of an import");
         Ok(())
     }
 
     /// The next phase begins only once this one's end is saved, so a worker that has been superseded never starts it.
     async fn run_phase(&self, claim: &mut Claim, holder: &LeaseHolder) -> Result<(), Interrupted> {
-        let mut job = claim.record().job.clone();
+        let mut job = claim.record.job.clone();
         job.cursor.bytes_ahead = 0;
-        let consent = Consent::load(&job, &claim.record().extensions);
+        let consent = Consent::load(&job, &claim.record.extensions);
         let progress = Arc::new(Mutex::new(Progress {
             job: job.clone(),
             items: Vec::new(),
@@ -255,10 +264,10 @@ impl Worker {
             (progress.job.clone(), std::mem::take(&mut progress.items))
         };
         let pages = progress::encode_pages(&items);
-        let (revision, first) = (job.pass.report, claim.record().job.pass.report_pages);
+        let (revision, first) = (job.pass.report, claim.record.job.pass.report_pages);
         job.pass.report_pages = first + pages.len() as u64;
         if !pages.is_empty() {
-            self.confirm(&claim.record().job).await?;
+            self.confirm(&claim.record.job).await?;
             let report = self.catalog.import_report(&self.name);
             let writes: Vec<_> = pages
                 .into_iter()
@@ -272,12 +281,20 @@ impl Worker {
         }
         let info = job.info(&self.name, self.now_ms());
         report::progress(info.checked.versions, Some(info.total.versions), "versions");
-        self.catalog.save_import(claim, job, lease).await
+        let mut record = claim.record.clone();
+        record.lease = match job.has_work() {
+            true => lease,
+            false => Lease::default(),
+        };
+        record.job = job;
+        claim.register.save(record.clone()).await?;
+        claim.record = record;
+        Ok(())
     }
 
     /// Checks that this process still has the lease, for the same pass and phase.
     pub(crate) async fn confirm(&self, job: &Job) -> Result<(), WorkError> {
-        let record = self.catalog.import::<Job>(&self.name).await?;
+        let record = record::read(&self.catalog, &self.name).await?.record;
         let current = record.map(|it| (it.lease.holder, it.job.pass.report, it.job.phase));
         if current != Some((self.holder, job.pass.report, job.phase)) {
             return Err(WorkError::Superseded);

@@ -11,13 +11,13 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, RetryScope};
-use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
+use ringfort_catalog::{Bucket, CatalogError, LifecycleJob, Removed};
 use ringfort_coordinator::WriteError;
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
-    SteppedJob, report, run_steps, schedule,
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
+    schedule,
 };
-use ringfort_objects::Objects;
+use ringfort_objects::{BucketPass, Objects};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
@@ -77,21 +77,17 @@ impl KnownBuckets {
 }
 
 /// A day's work on one bucket.
-struct BucketPass<'a> {
+struct ExpiryPass<'a> {
     worker: &'a Worker,
     survey: ExpiryScan<'a>,
 }
 
-impl SteppedJob for BucketPass<'_> {
+impl BucketPass for ExpiryPass<'_> {
     type Cursor = (ScanCursor, Removed);
-    type Claim = JobClaim<LifecycleJob>;
-
-    fn should_rest(&self) -> bool {
-        self.worker.objects.coordinator().clients().should_yield()
-    }
+    type Record = LifecycleJob;
 
     /// Removes what is due on one page.
-    async fn step(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
+    async fn visit(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
         let page = self.survey.page(scan_cursor.clone()).await;
         let page = page.map_err(OperationError::from)?;
         // An expiration deals with all versions of its key, but a transition only with one.
@@ -113,17 +109,13 @@ impl SteppedJob for BucketPass<'_> {
         Ok(Step::More)
     }
 
-    async fn save(
-        &self,
-        claim: &mut Self::Claim,
-        (scan_cursor, removed): &Self::Cursor,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        self.worker
-            .objects
-            .catalog()
-            .save_lifecycle_job(claim, (scan_cursor.encode(), *removed), checkpoint)
-            .await
+    fn lease(record: &mut Self::Record) -> &mut Lease {
+        &mut record.lease
+    }
+
+    fn store(&self, job: &mut LifecycleJob, (cursor, removed): &Self::Cursor, is_done: bool) {
+        job.cursor = if is_done { Vec::new() } else { cursor.encode() };
+        (job.removed, job.is_done) = (*removed, is_done);
     }
 }
 
@@ -169,7 +161,7 @@ impl SharedJob for Worker {
         let (buckets, are_all) = with_rules(found);
         if are_all {
             let ids: BTreeSet<_> = buckets.iter().map(|it| it.reference.id).collect();
-            catalog.forget_lifecycle_jobs(&ids).await?;
+            LifecycleJob::forget_others(catalog, &ids).await?;
         }
         *self.known.lock() = KnownBuckets {
             revisions: are_all.then_some(revisions),
@@ -208,16 +200,14 @@ impl Worker {
         holder: &LeaseHolder,
     ) -> Result<Step, Interrupted> {
         let now_ms = self.objects.coordinator().environment().now_ms();
-        let job = self
-            .objects
-            .catalog()
-            .take_lifecycle_job(bucket, self.day.of(now_ms), holder);
-        let claim = job.await?;
+        let objects = &self.objects;
+        let read = LifecycleJob::read(objects.catalog(), bucket, self.day.of(now_ms));
+        let (register, job) = read.await?;
         // The end of a pass says less: it may have been an earlier day's.
         if let Some(done_on) = self.known.lock().done_on.get_mut(&bucket.name) {
-            *done_on = claim.is_none().then_some(self.day.of(now_ms));
+            *done_on = job.is_none().then_some(self.day.of(now_ms));
         }
-        let Some(claim) = claim else {
+        let Some(job) = job else {
             return Ok(Step::Done);
         };
         let survey = ExpiryScan {
@@ -227,15 +217,13 @@ impl Worker {
             day: self.day,
             until_ms: now_ms,
         };
-        let mut cursor = (
-            ScanCursor::decode(claim.record().cursor()),
-            claim.record().removed(),
-        );
-        let pass = BucketPass {
+        let mut cursor = (ScanCursor::decode(&job.cursor), job.removed);
+        let pass = ExpiryPass {
             worker: self,
             survey,
         };
-        if run_steps(&pass, holder, claim, &mut cursor).await? == Step::More {
+        let step = objects.run_pass(&pass, holder, register, job, &mut cursor);
+        if step.await? == Step::More {
             return Ok(Step::More);
         }
         let (_, removed) = cursor;

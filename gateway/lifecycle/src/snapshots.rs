@@ -4,11 +4,13 @@ mod pace;
 
 use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
-use ringfort_catalog::CachedPoll;
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{Bucket, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError};
+use ringfort_catalog::{
+    Bucket, CachedPoll, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError,
+};
 use ringfort_jobs::{
-    Backoff, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report, schedule,
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
+    schedule,
 };
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
@@ -80,7 +82,8 @@ impl SharedJob for Worker {
     async fn run(&self, name: &BucketName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let catalog = &self.catalog;
         // The progress comes first, so that the bucket has every snapshot that it counts.
-        let Some(stored) = catalog.schedule_progress(name).await? else {
+        let mut register = catalog.schedule_job(name).await?;
+        let Some(mut job) = register.record.clone() else {
             return Ok(Step::Done);
         };
         let bucket = catalog.bucket_fresh(name).await?;
@@ -94,7 +97,7 @@ impl SharedJob for Worker {
             return Ok(Step::Done);
         }
         let (watch, newest) = (
-            self.observe(name, stored),
+            self.observe(name, job.progress),
             bucket.scheduled_snapshots().next_back(),
         );
         let (mut progress, prunes) =
@@ -108,7 +111,8 @@ impl SharedJob for Worker {
                 Plan::Take { progress, prunes } => (progress, Some(prunes)),
             };
         let planned_at = Instant::now();
-        let claim = catalog.take_schedule_job(name, stored, holder).await?;
+        job.lease = holder.acquire(job.lease)?;
+        register.save(job.clone()).await?;
         let outcome = match prunes {
             Some(prunes) => self.take_and_prune(&bucket, prunes, &mut progress).await,
             None => Ok(()),
@@ -116,7 +120,8 @@ impl SharedJob for Worker {
         // The stopwatch goes on from this save, so it would miss the time that the work has taken.
         let worked_ms = u64::try_from(planned_at.elapsed().as_millis()).unwrap_or(0);
         progress.running_ms = progress.running_ms.saturating_add(worked_ms);
-        catalog.release_schedule_job(claim, progress).await?;
+        (job.lease, job.progress) = (Lease::default(), progress);
+        register.save(job).await?;
         self.observe(name, progress);
         outcome.map_err(|why| Interrupted::Failed(why.to_string()))?;
         Ok(Step::Done)

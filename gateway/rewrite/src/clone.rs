@@ -5,14 +5,14 @@
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{
-    Bucket, CachedPoll, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
+    Bucket, CachedPoll, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord,
 };
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
-    SteppedJob, report, run_steps, schedule,
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
+    schedule,
 };
-use ringfort_objects::Objects;
 use ringfort_objects::walk::{VersionWalk, WalkedVersion};
+use ringfort_objects::{BucketPass, Objects};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
 use ringfort_types::id::BucketId;
@@ -74,15 +74,20 @@ impl SharedJob for Worker {
     }
 
     async fn run(&self, bucket: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let Some(claim) = self.objects.catalog().take_clone(bucket, holder).await? else {
+        let register = self.objects.catalog().clone_job(bucket).await?;
+        let job = register.record.clone();
+        let Some(job) = job.filter(|it| it.record.progress.end.is_none()) else {
             return Ok(Step::Done);
         };
-        let filler = Filler {
-            objects: &self.objects,
-            job: claim.record().clone(),
-        };
-        let mut progress = filler.job.record.progress.clone();
-        run_steps(&filler, holder, claim, &mut progress).await
+        let (objects, mut progress) = (&self.objects, job.record.progress.clone());
+        let filler = Filler { objects, job };
+        let pass = objects.run_pass(&filler, holder, register, filler.job.clone(), &mut progress);
+        let step = pass.await?;
+        // An incomplete clone keeps its job until an operator decides.
+        if step == Step::Done && progress.end.is_none() {
+            objects.catalog().remove_clone_job(&filler.job).await?;
+        }
+        Ok(step)
     }
 }
 
@@ -91,15 +96,11 @@ struct Filler<'a> {
     job: CloneJob,
 }
 
-impl SteppedJob for Filler<'_> {
+impl BucketPass for Filler<'_> {
     type Cursor = CloneProgress;
-    type Claim = JobClaim<CloneJob>;
+    type Record = CloneJob;
 
-    fn should_rest(&self) -> bool {
-        self.objects.coordinator().clients().should_yield()
-    }
-
-    async fn step(&self, progress: &mut CloneProgress) -> Result<Step, Interrupted> {
+    async fn visit(&self, progress: &mut CloneProgress) -> Result<Step, Interrupted> {
         progress.error = None;
         let stepped = self.advance(progress).await;
         let total = progress.is_counted.then_some(progress.objects_total);
@@ -119,16 +120,12 @@ impl SteppedJob for Filler<'_> {
         }
     }
 
-    async fn save(
-        &self,
-        claim: &mut Self::Claim,
-        progress: &CloneProgress,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let catalog = self.objects.catalog();
-        catalog
-            .save_clone(claim, progress.clone(), checkpoint)
-            .await
+    fn lease(record: &mut Self::Record) -> &mut Lease {
+        &mut record.lease
+    }
+
+    fn store(&self, job: &mut CloneJob, progress: &CloneProgress, _: bool) {
+        job.record.progress.clone_from(progress);
     }
 }
 

@@ -5,14 +5,14 @@
 use super::rewrite_version;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
-use ringfort_catalog::{Bucket, CachedPoll, JobClaim, RewriteAction, RewriteJob, RewriteProgress};
+use ringfort_catalog::{Bucket, CachedPoll, RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
-    SteppedJob, report, run_steps, schedule,
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
+    schedule,
 };
 use ringfort_objects::swap::{RewriteOutcome, SWAP_COST_BYTES};
 use ringfort_objects::walk::{VersionWalk, WalkedVersion};
-use ringfort_objects::{Objects, System};
+use ringfort_objects::{BucketPass, Objects, System};
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 
@@ -59,21 +59,25 @@ impl SharedJob for Worker {
         let catalog = self.objects.catalog();
         Ok(self
             .listing
-            .get(catalog, catalog.buckets_to_rewrite())
+            .get(catalog, Rewrites(catalog).unfinished())
             .await?)
     }
 
     async fn run(&self, bucket: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let Some(claim) = self.objects.catalog().take_rewrite(bucket, holder).await? else {
+        let rewrites = Rewrites(self.objects.catalog());
+        let register = rewrites.register(bucket).await?;
+        let Some(job) = register.record.clone() else {
             return Ok(Step::Done);
         };
+        let (objects, mut progress) = (&self.objects, job.progress.clone());
         let rewrite = BucketRewrite {
-            worker: self,
-            job: claim.record().clone(),
+            objects,
+            job: job.clone(),
         };
-        let mut progress = rewrite.job.progress.clone();
-        let step = run_steps(&rewrite, holder, claim, &mut progress).await?;
+        let pass = objects.run_pass(&rewrite, holder, register, job, &mut progress);
+        let step = pass.await?;
         if step == Step::Done {
+            rewrites.archive(bucket).await?;
             tracing::info!(
                 bucket,
                 rewritten = progress.rewritten,
@@ -86,20 +90,18 @@ impl SharedJob for Worker {
 }
 
 struct BucketRewrite<'a> {
-    worker: &'a Worker,
+    objects: &'a Objects,
     job: RewriteJob,
 }
 
-impl SteppedJob for BucketRewrite<'_> {
+impl BucketPass for BucketRewrite<'_> {
     type Cursor = RewriteProgress;
-    type Claim = JobClaim<RewriteJob>;
+    type Record = RewriteJob;
 
-    /// It gives way within its steps, which may take hours.
-    fn should_rest(&self) -> bool {
-        false
-    }
+    /// It gives way within its pages, which may take hours.
+    const RESTS: bool = false;
 
-    async fn step(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
+    async fn visit(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
         report_progress(progress);
         let stepped = self.rewrite_page(progress).await;
         report_progress(progress);
@@ -116,23 +118,19 @@ impl SteppedJob for BucketRewrite<'_> {
         }
     }
 
-    async fn save(
-        &self,
-        claim: &mut Self::Claim,
-        progress: &RewriteProgress,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let catalog = self.worker.objects.catalog();
-        catalog
-            .save_rewrite(claim, progress.clone(), checkpoint)
-            .await
+    fn lease(record: &mut Self::Record) -> &mut Lease {
+        &mut record.lease
+    }
+
+    fn store(&self, record: &mut RewriteJob, progress: &RewriteProgress, is_done: bool) {
+        (record.progress, record.is_done) = (progress.clone(), is_done);
     }
 }
 
 impl BucketRewrite<'_> {
     async fn rewrite_page(&self, progress: &mut RewriteProgress) -> Result<Step, OperationError> {
-        let catalog = self.worker.objects.catalog();
-        let coordinator = self.worker.objects.coordinator();
+        let catalog = self.objects.catalog();
+        let coordinator = self.objects.coordinator();
         let bucket = catalog.bucket_named(&self.job.bucket).await?;
         let Some(bucket) =
             bucket.filter(|it| it.reference.id == self.job.bucket_id && !self.job.is_done)
@@ -157,7 +155,7 @@ impl BucketRewrite<'_> {
             && self.job.action.encrypts()
         {
             // Without the default key every version would fail. Wait for it, or for a gateway that has it.
-            let object = self.worker.objects.object(&System, &bucket, &first.key);
+            let object = self.objects.object(&System, &bucket, &first.key);
             object.check_default_key().await?;
         }
         let keys: Vec<_> = batch
@@ -182,7 +180,7 @@ impl BucketRewrite<'_> {
         versions: &'v [WalkedVersion],
     ) -> Vec<(&'v WalkedVersion, VersionResult)> {
         let mut results = Vec::new();
-        let limiter = self.worker.objects.coordinator().rewrite_limiter();
+        let limiter = self.objects.coordinator().rewrite_limiter();
         for listed in versions {
             let result = self.rewrite_listed(bucket, listed).await;
             let must_stop = result.as_ref().is_err_and(must_wait);
@@ -199,7 +197,7 @@ impl BucketRewrite<'_> {
     }
 
     async fn rewrite_listed(&self, bucket: &Bucket, listed: &WalkedVersion) -> VersionResult {
-        let object = self.worker.objects.object(&System, bucket, &listed.key);
+        let object = self.objects.object(&System, bucket, &listed.key);
         match rewrite_version(object, &listed.id(), self.job.action).await {
             // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
             Err(error) if error.retry_scope() == RetryScope::Key => {

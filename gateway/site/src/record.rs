@@ -4,7 +4,7 @@
 
 use crate::{SiteError, Sites};
 use ringfort_admin_api::site::{ExistingItems, SiteDifference, SiteOptions};
-use ringfort_catalog::{CatalogError, ReplicationRecord};
+use ringfort_catalog::CatalogError;
 use ringfort_jobs::Lease;
 use ringfort_kms::{Fingerprint, SecretKey};
 use ringfort_ring::id::Era;
@@ -104,9 +104,6 @@ pub(crate) struct Standing {
 
 #[cfg(test)]
 ringfort_pins::pin!("site-records", types: [Pairing, Ledger]);
-
-impl ReplicationRecord for Pairing {}
-impl ReplicationRecord for Ledger {}
 
 impl Pairing {
     /// A follower that nobody has called yet.

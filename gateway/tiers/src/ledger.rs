@@ -4,7 +4,7 @@
 
 use super::Tiers;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_catalog::{Bucket, CatalogError, LedgerRegister};
 use ringfort_objects::{ObjectHandle, System};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
@@ -50,8 +50,6 @@ pub(crate) struct LedgerEntry {
 
 #[cfg(test)]
 ringfort_pins::pin!("tier-ledger", types: [LedgerEntry]);
-
-impl LedgerRecord for LedgerEntry {}
 
 pub(crate) enum EntryVerdict {
     /// This version has the body.

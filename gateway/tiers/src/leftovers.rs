@@ -6,7 +6,7 @@
 use super::Tiers;
 use super::ledger::{bodies_prefix, parse_name};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_catalog::{CatalogError, LedgerRegister};
 use ringfort_coordinator::ReadError;
 use ringfort_objects::tier_store::{TierClient, id_in};
 use ringfort_types::id::UploadId;
@@ -28,8 +28,6 @@ pub(super) struct DeletionRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("tier-deletion", types: [DeletionRecord]);
-
-impl LedgerRecord for DeletionRecord {}
 
 /// Whether a PUT of a body may still be on its way. A date in the future comes from a wrong clock, and says nothing about its age.
 pub(super) const fn may_land_late(entered_ms: u64, now_ms: u64) -> bool {

@@ -5,8 +5,8 @@
 
 use super::ledger::KeyAddress;
 use super::{PlannedTransition, TierHandle, Tiers};
+use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{CatalogError, LedgerRecord};
 use ringfort_coordinator::WriteError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::extensions::encode;
@@ -51,8 +51,6 @@ pub(super) struct Task {
 
 #[cfg(test)]
 ringfort_pins::pin!("tier-task", types: [Task]);
-
-impl LedgerRecord for Task {}
 
 impl Queue {
     pub(super) fn prefix(self, tier: &str) -> String {

@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
-    CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
+    CatalogError, DefinitionError, DefinitionKind as _, LedgerRegister, Stored, StoredValue,
 };
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Schedule,
-    SharedJob, Step, SteppedJob, report, run_steps,
+    Backoff, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    report,
 };
-use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_objects::walk::Position;
+use ringfort_objects::{ATTEMPTS_MAX, BucketPass};
 use ringfort_ring::id::Era;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
@@ -74,8 +74,6 @@ pub(super) fn last_comparison(register: &LedgerRegister<ScanRecord>) -> Option<C
     (at_ms == *finished_ms).then_some(comparison)
 }
 
-impl LedgerRecord for ScanRecord {}
-
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     era: Era,
@@ -113,7 +111,9 @@ impl Tiers {
                 finished: register.extension(EVIDENCE).and_then(|it| it.finished),
                 ..ScanEvidence::default()
             };
-            if register.set_with(record, EVIDENCE, evidence).await? {
+            let mut stored = register.with_value(record);
+            stored.extensions.set(EVIDENCE, Some(&evidence));
+            if register.replace(stored).await? {
                 return Ok(());
             }
         }
@@ -137,7 +137,7 @@ impl Tiers {
     }
 
     /// Removes one page. Any others do no harm, even to a new tier of this name.
-    async fn forget<T: LedgerRecord>(&self, prefix: String) -> Result<(), CatalogError> {
+    async fn forget<T: StoredValue>(&self, prefix: String) -> Result<(), CatalogError> {
         for name in self.catalog.ledger_names(&prefix, None, PAGE).await?.0 {
             let register = self.catalog.ledger_register::<T>(name).await?;
             register.remove().await?;
@@ -185,12 +185,11 @@ impl SharedJob for TierScan {
     }
 
     async fn run(&self, (): &(), holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let mut register = self.tiers.scan_record(self.tier).await?;
+        let register = self.tiers.scan_record(self.tier).await?;
         let mut record = register.value().cloned().unwrap_or_default();
         if !self.is_due(&register).await? {
             return Ok(Step::Done);
         }
-        record.lease = holder.acquire(record.lease)?;
         let progress = record.running.get_or_insert_default().clone();
         let saved = register.extension(EVIDENCE).and_then(|it| it.running);
         let saved = saved.filter(|(of, _)| *of == progress);
@@ -199,10 +198,10 @@ impl SharedJob for TierScan {
             comparison: saved.map(|it| it.1).unwrap_or_default(),
             population: record.finished.as_ref().map_or(0, |it| it.0.bodies),
         };
-        if !register.set(record).await? {
-            return Err(Interrupted::Superseded);
-        }
-        run_steps(self, holder, register, &mut cursor).await
+        let (objects, record) = (&self.tiers.objects, register.with_value(record));
+        objects
+            .run_pass(self, holder, register, record, &mut cursor)
+            .await
     }
 }
 
@@ -318,15 +317,11 @@ impl TierScan {
     }
 }
 
-impl SteppedJob for TierScan {
+impl BucketPass for TierScan {
     type Cursor = ScanCursor;
-    type Claim = LedgerRegister<ScanRecord>;
+    type Record = Stored<ScanRecord>;
 
-    fn should_rest(&self) -> bool {
-        self.tiers.coordinator().clients().should_yield()
-    }
-
-    async fn step(&self, cursor: &mut ScanCursor) -> Result<Step, Interrupted> {
+    async fn visit(&self, cursor: &mut ScanCursor) -> Result<Step, Interrupted> {
         if !self.tiers.has_room_for_garbage(self.tier) {
             let why = "the scan waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
@@ -334,18 +329,16 @@ impl SteppedJob for TierScan {
         Ok(self.scan_page(cursor).await?)
     }
 
-    async fn save(
-        &self,
-        claim: &mut Self::Claim,
-        cursor: &ScanCursor,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let mut record = claim.value().cloned().unwrap_or_default();
-        record.lease = checkpoint.lease();
+    fn lease(record: &mut Self::Record) -> &mut Lease {
+        &mut record.value.lease
+    }
+
+    fn store(&self, stored: &mut Self::Record, cursor: &ScanCursor, is_done: bool) {
+        let (record, extensions) = (&mut stored.value, &mut stored.extensions);
         record.running = Some(cursor.progress.clone());
-        let mut evidence = claim.extension(EVIDENCE).unwrap_or_default();
+        let mut evidence = extensions.get(EVIDENCE).ok().flatten().unwrap_or_default();
         evidence.running = Some((cursor.progress.clone(), cursor.comparison.clone()));
-        if checkpoint == Checkpoint::Finish {
+        if is_done {
             let now_ms = self.tiers.now_ms();
             record.finished = record.running.take().zip(Some(now_ms));
             evidence.finished = evidence.running.take().map(|(_, found)| (now_ms, found));
@@ -354,8 +347,7 @@ impl SteppedJob for TierScan {
                 _ => evidence.setbacks.saturating_add(1),
             };
         }
-        let is_saved = claim.set_with(record, EVIDENCE, evidence).await?;
-        is_saved.then_some(()).ok_or(Interrupted::Superseded)
+        extensions.set(EVIDENCE, Some(&evidence));
     }
 }
 

@@ -262,7 +262,7 @@ async fn only_operators_see_why_a_delivery_fails() {
     };
     let log = catalog.feed_log(bucket.reference.id.feed_log());
     let mut stored = log.progress(&subscription.name).await.unwrap();
-    assert!(log.save_progress(&mut stored, progress).await.unwrap());
+    assert!(stored.replace(progress).await.unwrap());
 
     let owner = process.administrator("mine").await;
     let (owner, operator) = (format!("{}:{}", owner.id, owner.secret), TOKEN.to_owned());

@@ -4,9 +4,8 @@
 //! in JSON: it is sealed under the master key, and sealed again after a rotation. Its head is an extension of the record.
 
 use super::{AllowedAccounts, Definition, DefinitionError, DefinitionHead, NewDefinition};
-use crate::access_keys::READS_AT_ONCE;
 use crate::record::{self, SecretRecord, read_extension};
-use crate::registers::Update;
+use crate::registers::{READS_AT_ONCE, Update};
 use crate::{Catalog, CatalogError, ROOT_ACCOUNT};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};

@@ -3,8 +3,8 @@
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::{initiator, managed};
-use crate::access_keys::READS_AT_ONCE;
 use crate::record::RecordError;
+use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};

@@ -5,7 +5,7 @@ use super::pin::Identified;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::record::{self, Record};
-use crate::registers::{RegisterValue, Update};
+use crate::registers::{Register, Update};
 use crate::{Catalog, CatalogError};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
@@ -19,10 +19,9 @@ fn folder(account: &str, kind: &str) -> String {
     format!("{PREFIX}{account}/{kind}/")
 }
 
-/// The account that a folder belongs to: the inverse of [`folder`].
-fn account_of(folder: &str) -> Option<String> {
-    let account = folder.strip_prefix(PREFIX)?.split('/').next()?;
-    Some(account.replace("%2F", "/").replace("%25", "%"))
+/// Undoes the escapes of [`folder`].
+fn account_of(escaped: &str) -> String {
+    escaped.replace("%2F", "/").replace("%25", "%")
 }
 
 /// Names that differ only in case share a register.
@@ -89,7 +88,7 @@ impl Catalog {
         name: &str,
     ) -> Result<Identity, IdentityError> {
         let register = register(account, kind.name(), name);
-        let found: RegisterValue<Identity> = self.registers.read(&register).await?;
+        let found: Register<Identity> = self.registers.read(&register).await?;
         self.unless_replaced(&register, found.record)
             .ok_or_else(|| missing(kind.name(), name))
     }
@@ -120,7 +119,7 @@ impl Catalog {
     /// If the registers could not be listed.
     pub async fn accounts_with_identities(&self) -> Result<Vec<String>, CatalogError> {
         let folders = self.registers.folders(PREFIX).await?;
-        Ok(folders.iter().filter_map(|it| account_of(it)).collect())
+        Ok(folders.iter().map(|it| account_of(it)).collect())
     }
 
     /// All users or groups of an account, by name.
@@ -147,7 +146,7 @@ impl Catalog {
         name: &str,
     ) -> Result<ManagedPolicy, IdentityError> {
         let register = register(account, POLICY, name);
-        let found: RegisterValue<ManagedPolicy> = self.registers.read(&register).await?;
+        let found: Register<ManagedPolicy> = self.registers.read(&register).await?;
         self.unless_replaced(&register, found.record)
             .ok_or_else(|| missing(POLICY, name))
     }
@@ -319,7 +318,7 @@ mod tests {
         assert_eq!(register("a/user", "b%", "c"), "identity/a%2Fuser/b%/c");
         assert_ne!(folder("a%2F", "user"), folder("a/", "user"));
         for account in ["a", "a/b", "a%2Fb", "%", "%25/"] {
-            let found = account_of(&folder(account, "user"));
+            let found = folder(account, "user").split('/').nth(1).map(account_of);
             assert_eq!(found.as_deref(), Some(account));
         }
     }

@@ -2,13 +2,14 @@
 
 use super::record::{ACCEPTED, LOST, OPEN, SUSPECTED};
 use super::{AT_ONCE, DamageLog};
+use crate::BucketPass;
 use crate::verify::{VerifyError, scheduled_page};
 use futures_util::future::join_all;
 use ringfort_admin_api::damage::{CLOCK_TOLERANCE_MS, VerificationState};
-use ringfort_catalog::{CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_catalog::{CatalogError, LedgerRegister, Stored};
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
-    SteppedJob, report, run_steps, schedule,
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
+    schedule,
 };
 use ringfort_ring::id::Era;
 use ringfort_wire::task::boxed;
@@ -56,8 +57,6 @@ struct TaskRecord {
     running: Option<Pass>,
     finished: Option<Pass>,
 }
-
-impl LedgerRecord for TaskRecord {}
 
 #[cfg(test)]
 ringfort_pins::pin!("damage-pass", types: [TaskRecord]);
@@ -220,12 +219,11 @@ impl SharedJob for Passes {
 
     async fn run(&self, task: &Task, holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let (log, task) = (&self.0, *task);
-        let (mut register, mut record) = log.read_task(task).await?;
+        let (register, mut record) = log.read_task(task).await?;
         let (now_ms, era) = (log.now_ms(), log.era());
         if !record.is_due(log.period_ms(task), now_ms, era) {
             return Ok(Step::Done);
         }
-        record.lease = holder.acquire(record.lease)?;
         record.is_requested &= record.running.is_some();
         let mut pass = record.running.take().unwrap_or(Pass {
             began_ms: now_ms,
@@ -242,10 +240,10 @@ impl SharedJob for Passes {
             records_before: record.finished.as_ref().map_or(0, |last| last.records),
         };
         record.running = Some(pass.clone());
-        if !register.set(record).await? {
-            return Err(Interrupted::Superseded);
-        }
-        run_steps(&steps, holder, register, &mut pass).await
+        let record = register.with_value(record);
+        log.objects
+            .run_pass(&steps, holder, register, record, &mut pass)
+            .await
     }
 }
 
@@ -256,15 +254,11 @@ struct PassSteps<'a> {
     records_before: u64,
 }
 
-impl SteppedJob for PassSteps<'_> {
+impl BucketPass for PassSteps<'_> {
     type Cursor = Pass;
-    type Claim = LedgerRegister<TaskRecord>;
+    type Record = Stored<TaskRecord>;
 
-    fn should_rest(&self) -> bool {
-        self.log.coordinator().clients().should_yield()
-    }
-
-    async fn step(&self, pass: &mut Pass) -> Result<Step, Interrupted> {
+    async fn visit(&self, pass: &mut Pass) -> Result<Step, Interrupted> {
         let stepped = match pass.position.clone() {
             Position::Records(after) => self.recheck_page(pass, after.as_deref()).await,
             Position::Versions(cursor) => self.verify_page(pass, cursor).await,
@@ -279,19 +273,15 @@ impl SteppedJob for PassSteps<'_> {
         Ok(step)
     }
 
-    async fn save(
-        &self,
-        register: &mut Self::Claim,
-        pass: &Pass,
-        checkpoint: Checkpoint,
-    ) -> Result<(), Interrupted> {
-        let mut record = register.value().cloned().unwrap_or_default();
-        (record.lease, record.running) = (checkpoint.lease(), Some(pass.clone()));
-        if checkpoint == Checkpoint::Finish {
-            record.finished = record.running.take();
+    fn lease(record: &mut Self::Record) -> &mut Lease {
+        &mut record.value.lease
+    }
+
+    fn store(&self, record: &mut Self::Record, pass: &Pass, is_done: bool) {
+        record.value.running = Some(pass.clone());
+        if is_done {
+            record.value.finished = record.value.running.take();
         }
-        let is_saved = register.set(record).await?;
-        is_saved.then_some(()).ok_or(Interrupted::Superseded)
     }
 }
 

@@ -10,7 +10,6 @@
 //! finds those of a key, without reading any.
 
 use ringfort_admin_api::damage::{DamageCause, DamagedVersion};
-use ringfort_catalog::LedgerRecord;
 use ringfort_ring::id::DiskId;
 use ringfort_types::damage::Suspicion;
 use ringfort_types::id::BucketId;
@@ -39,8 +38,6 @@ pub(super) struct DamageRecord {
     /// The body that the last check saw, and how many of its first chunks have been read.
     pub(super) progress: Option<(BodyOwner, u64)>,
 }
-
-impl LedgerRecord for DamageRecord {}
 
 #[cfg(test)]
 ringfort_pins::pin!("damage-record", types: [DamageRecord]);

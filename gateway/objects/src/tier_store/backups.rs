@@ -4,7 +4,7 @@
 //! has yet to move back. So no clock takes part. Nothing is deleted or kept because of these records.
 
 use super::TierStores;
-use ringfort_catalog::{Bucket, CatalogError, LedgerRecord};
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_ring::level::Level;
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels;
@@ -26,8 +26,6 @@ struct RenameRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("tier-renamed", types: [RenameRecord]);
-
-impl LedgerRecord for RenameRecord {}
 
 impl TierStores {
     /// Notes a swap after which earlier backups cannot bring back the version, although a later one can.

@@ -5,7 +5,7 @@ use super::run_all;
 use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind, UnsentCount};
-use ringfort_catalog::{Bucket, BucketRole, ReplicationRecord, RoleState, Term};
+use ringfort_catalog::{Bucket, BucketRole, RoleState, Term};
 use ringfort_s3::names::BucketName;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
@@ -45,8 +45,6 @@ pub(super) struct UnsentScan {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-role-record", types: [RoleRecord]);
-
-impl ReplicationRecord for RoleRecord {}
 
 impl RoleRecord {
     pub(super) fn scan_of(&self, term: Term) -> UnsentScan {

@@ -5,7 +5,6 @@
 
 use crate::link::record::LinkIncarnation;
 use ringfort_admin_api::replication::{CopyEvidence, CopyFaults};
-use ringfort_catalog::ReplicationRecord;
 use serde::{Deserialize, Serialize};
 
 /// A check that has failed is repeated after this share of the period.
@@ -44,8 +43,6 @@ pub(crate) struct CheckRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-check", types: [CheckRecord]);
-
-impl ReplicationRecord for CheckRecord {}
 
 /// What a page or a round has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! What the catalog keeps about a link. Pure.
 
 use ringfort_admin_api::feed::FeedPosition;
-use ringfort_catalog::{Bucket, LogPosition, ReplicationRecord};
+use ringfort_catalog::{Bucket, LogPosition};
 use ringfort_jobs::Lease;
 use ringfort_objects::history::short_digest;
 use ringfort_ring::id::{Era, Generation};
@@ -92,8 +92,6 @@ pub(crate) struct LinkRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-link", types: [LinkRecord]);
-
-impl ReplicationRecord for LinkRecord {}
 
 impl LinkRecord {
     /// Starts afresh if it is the record of another incarnation. A recovery may have lost the record, so the era follows from the

@@ -4,8 +4,8 @@
 
 use crate::link::record::{LINKS, LinkIncarnation, LinkName};
 use crate::{ReplicationError, Replicator};
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, ReplicationRecord};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
@@ -19,8 +19,6 @@ struct WriterRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-writer", types: [WriterRecord]);
-
-impl ReplicationRecord for WriterRecord {}
 
 /// Its records are named `REMOTE/ACCOUNT`.
 fn folder(destination: &ReplicationDestination) -> String {

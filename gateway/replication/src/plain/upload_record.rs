@@ -7,7 +7,7 @@ use crate::link::mode::Mode;
 use crate::link::record::{LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use http::HeaderMap;
-use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};
+use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_objects::ObjectVersion;
 use ringfort_objects::history::short_digest;
 use ringfort_remote::{ObjectRef, RemoteError, RemoteStore};
@@ -29,8 +29,6 @@ pub(crate) struct UploadRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-upload", types: [UploadRecord]);
-
-impl ReplicationRecord for UploadRecord {}
 
 pub(crate) struct OpenUpload {
     pub(crate) record: UploadRecord,

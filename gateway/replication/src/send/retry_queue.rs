@@ -7,9 +7,8 @@ use crate::link::key::KeyWork;
 use crate::link::record::{LinkIncarnation, LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use parking_lot::Mutex;
-use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};
+use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_types::extensions::encode;
-use ringfort_types::id::ObjectKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -31,8 +30,6 @@ pub(crate) struct RetryEntry {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-parked", types: [RetryEntry]);
-
-impl ReplicationRecord for RetryEntry {}
 
 pub(crate) struct RetryQueue<'a> {
     catalog: &'a Catalog,
@@ -235,6 +232,7 @@ mod tests {
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
     use ringfort_types::id::BucketId;
+    use ringfort_types::id::ObjectKey;
 
     #[tokio::test]
     async fn a_deposed_turn_does_not_forget_a_newer_failure() {

@@ -17,8 +17,8 @@ use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, ReplicationRecord};
 use ringfort_jobs::{Interrupted, Lease, LeaseHolder, Renew, Step};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -52,8 +52,6 @@ pub(crate) struct TransferRecord {
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-transfers", types: [TransferRecord]);
-
-impl ReplicationRecord for TransferRecord {}
 
 impl TransferRecord {
     /// Whether a gateway has lately renewed the lease. A wrong clock only hides the pace.

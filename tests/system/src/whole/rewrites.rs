@@ -6,7 +6,7 @@ use super::settings::Settings;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_catalog::RewriteAction;
+use ringfort_catalog::{RewriteAction, Rewrites};
 use ringfort_coordinator::{AfterVersion, ListedVersion, VersionQuery};
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome;
@@ -95,7 +95,7 @@ async fn rewrite_some(
         .await
         .ok()??;
     if random.chance(50) {
-        catalog.start_rewrite(&bucket, Encrypt).await.ok()?;
+        Rewrites(catalog).start(&bucket, Encrypt).await.ok()?;
     }
     let query = VersionQuery {
         prefix: String::new(),

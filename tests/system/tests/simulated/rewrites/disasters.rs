@@ -2,6 +2,7 @@
 
 use super::*;
 use ringfort_catalog::RewriteAction::{Encrypt, Rewrap};
+use ringfort_catalog::Rewrites;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
@@ -74,7 +75,7 @@ fn a_rewrite_waits_while_the_disks_are_full_and_loses_nothing() {
         // Whether or not this swap finds room, its version must stay readable.
         drop(store.object().swap_in(staged).await);
         pass_seconds(100).await;
-        let job = store.catalog.rewrites().await.unwrap().remove(0);
+        let job = Rewrites(&store.catalog).list().await.unwrap().remove(0);
         assert!(!job.is_done, "{job:?}");
         for (id, len) in &versions {
             assert!(store.get(id).await.body == body(*len), "{len} bytes");
@@ -160,7 +161,7 @@ fn a_rewrite_of_older_versions_leaves_the_reserve_to_deletes() {
             let before = store.key_state().await;
             store.start(action).await;
             pass_seconds(20).await;
-            let job = store.catalog.rewrites().await.unwrap().remove(0);
+            let job = Rewrites(&store.catalog).list().await.unwrap().remove(0);
             let paused = (job.progress.rewritten, job.progress.last_error.as_deref());
             assert_eq!(paused, (0, Some("the disks are full")), "{action:?}");
             assert!(store.key_state().await == before, "{action:?} has written");

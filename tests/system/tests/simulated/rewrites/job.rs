@@ -3,14 +3,14 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
-use ringfort_catalog::{RewriteAction, RewriteProgress};
+use ringfort_catalog::{RewriteAction, RewriteProgress, Rewrites};
 use ringfort_kms::KeyName;
 use ringfort_rewrite::key_usage_page;
 
 impl Store {
     pub(super) async fn start(&self, action: RewriteAction) {
-        self.catalog
-            .start_rewrite(&self.bucket, action)
+        Rewrites(&self.catalog)
+            .start(&self.bucket, action)
             .await
             .unwrap()
             .unwrap();
@@ -19,14 +19,14 @@ impl Store {
     pub(super) async fn await_end(&self) -> RewriteProgress {
         for _ in 0..300 {
             pass_seconds(1).await;
-            let job = self.catalog.rewrites().await.unwrap().remove(0);
+            let job = Rewrites(&self.catalog).list().await.unwrap().remove(0);
             if job.is_done {
                 return job.progress;
             }
         }
         panic!(
             "the rewrite does not end: {:?}",
-            self.catalog.rewrites().await
+            Rewrites(&self.catalog).list().await
         );
     }
 
@@ -109,13 +109,17 @@ fn a_rewrite_pauses_in_an_outage_and_resumes_at_its_cursor_on_another_gateway() 
         store.cluster.machines[2].lock().crash(false);
         store.start(RewriteAction::Reencrypt).await;
         pass_seconds(20).await;
-        let paused = store.catalog.rewrites().await.unwrap().remove(0).progress;
+        let paused = Rewrites(&store.catalog)
+            .list()
+            .await
+            .unwrap()
+            .remove(0)
+            .progress;
         assert_eq!((paused.scanned, paused.retained), (16, 16));
         assert!(paused.last_error.unwrap().contains("replicas"));
         assert_eq!(
-            store
-                .catalog
-                .start_rewrite(&store.bucket, RewriteAction::Rewrap)
+            Rewrites(&store.catalog)
+                .start(&store.bucket, RewriteAction::Rewrap)
                 .await,
             Ok(None)
         );
@@ -201,7 +205,10 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
 
         step.check(async || {
             let store = Store::open(Arc::clone(&store.cluster)).await;
-            store.catalog.rewrites().await.is_ok_and(|it| it[0].is_done)
+            Rewrites(&store.catalog)
+                .list()
+                .await
+                .is_ok_and(|it| it[0].is_done)
         })
         .await;
         let store = Store::open(store.cluster).await;
