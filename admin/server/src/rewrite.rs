@@ -10,8 +10,8 @@ use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage};
 use ringfort_admin_api::rewrite::{
     DeleteRewrite, GetRewrites, PostRewrite, RewriteInfo, RewriteKind, RewriteList, RewriteState,
 };
-use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob, Rewrites};
-use ringfort_rewrite::{key_usage_page, relocation_page};
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_rewrite::{RewriteAction, RewriteJob, Rewrites, key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::names::BucketName;
 

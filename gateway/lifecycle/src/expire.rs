@@ -8,9 +8,10 @@
 mod upload_tests;
 mod versions;
 
+use crate::record::Removed;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::audit::{AuditEvent, object_name};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, Removed};
 use ringfort_coordinator::{Proposed, Seen};
 use ringfort_objects::multipart::ended_between;
 use ringfort_objects::{Actor, KeyMutation, ObjectHandle, Objects};

@@ -2,16 +2,17 @@
 //!
 //! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
 //! - [`expire`](super::Expiry) checks each finding again and removes it;
-//! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
+//! - [`LifecycleJob`] records who has the job and its progress, so that another gateway can resume it.
 
 use super::Expiry;
 use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use crate::metrics;
+use crate::record::{LifecycleJob, Removed};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, RetryScope};
-use ringfort_catalog::{Bucket, CatalogError, LifecycleJob, Removed};
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::WriteError;
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,

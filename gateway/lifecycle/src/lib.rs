@@ -4,6 +4,7 @@
 mod expire;
 mod job;
 pub mod metrics;
+mod record;
 mod snapshots;
 mod survey;
 mod transition;

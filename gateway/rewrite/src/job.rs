@@ -3,9 +3,10 @@
 //! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
 use super::rewrite_version;
+use crate::record::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
-use ringfort_catalog::{Bucket, CachedPoll, RewriteAction, RewriteJob, RewriteProgress, Rewrites};
+use ringfort_catalog::{Bucket, CachedPoll};
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
     schedule,

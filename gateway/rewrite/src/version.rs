@@ -1,7 +1,7 @@
 //! Decides what a rewrite does to one version, and starts over if a client gets in between.
 
+use crate::record::RewriteAction;
 use crate::relocate;
-use ringfort_catalog::RewriteAction;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::WriteError;
 use ringfort_objects::swap::RewriteOutcome;

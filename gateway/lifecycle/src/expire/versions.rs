@@ -4,7 +4,7 @@
 //! versions which made them expire still exist. New versions make nothing expire later, so writers do not disturb it.
 
 use super::{Expiry, is_due, is_removable};
-use ringfort_catalog::Removed;
+use crate::record::Removed;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, WriteError};
 use ringfort_objects::ATTEMPTS_MAX;

@@ -3,11 +3,10 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use crate::lifecycle::set_day;
-use ringfort_catalog::RewriteAction;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_feed::{Consumer, Delivery, Gap, SubscriptionStatus, WatchError};
 use ringfort_objects::swap::RewriteOutcome;
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RewriteAction, rewrite_version};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::environment::WallClock as _;

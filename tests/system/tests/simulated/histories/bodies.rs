@@ -2,9 +2,8 @@
 
 use super::*;
 use base64::Engine as _;
-use ringfort_catalog::RewriteAction;
 use ringfort_objects::swap::RewriteOutcome;
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RewriteAction, rewrite_version};
 use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_tests::model::digest::Algorithm;
 use ringfort_types::manifest::{ChecksumKind, StoredChecksum};

@@ -1,12 +1,11 @@
 //! Rewrites when disks are full, and when a majority is lost for good.
 
 use super::*;
-use ringfort_catalog::RewriteAction::{Encrypt, Rewrap};
-use ringfort_catalog::Rewrites;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::RewriteAction::{Encrypt, Rewrap};
+use ringfort_rewrite::{Rewrites, rewrite_version};
 use ringfort_types::manifest::KeyState;
 
 impl Store {

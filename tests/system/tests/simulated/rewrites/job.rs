@@ -3,9 +3,8 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
-use ringfort_catalog::{RewriteAction, RewriteProgress, Rewrites};
 use ringfort_kms::KeyName;
-use ringfort_rewrite::key_usage_page;
+use ringfort_rewrite::{RewriteAction, RewriteProgress, Rewrites, key_usage_page};
 
 impl Store {
     pub(super) async fn start(&self, action: RewriteAction) {

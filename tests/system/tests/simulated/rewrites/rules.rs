@@ -2,9 +2,9 @@
 
 use super::*;
 use futures_util::TryStreamExt as _;
-use ringfort_catalog::RewriteAction::{Encrypt, Reencrypt};
 use ringfort_coordinator::{BodySwap, SwapOutcome};
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_rewrite::RewriteAction::{Encrypt, Reencrypt};
 use ringfort_rewrite::rewrite_version;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;

@@ -2,8 +2,8 @@
 
 use super::*;
 use ringfort_admin_server::TrafficReporter;
-use ringfort_catalog::RewriteAction::Reencrypt;
 use ringfort_coordinator::Coordinator;
+use ringfort_rewrite::RewriteAction::Reencrypt;
 use ringfort_rewrite::rewrite_version;
 use ringfort_ring::id::NodeId;
 use ringfort_tests::whole::gateway::busy_traffic;

@@ -5,9 +5,8 @@ use crate::verify::verify;
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use ringfort_admin_api::verify::VerifyRequest;
-use ringfort_catalog::RewriteAction;
 use ringfort_objects::history::ReplicaBody;
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RewriteAction, rewrite_version};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
 

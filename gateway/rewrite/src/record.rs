@@ -1,10 +1,7 @@
 //! The rewrites that an operator has started, at most one per bucket. A finished one moves to another register, so that gateways
 //! poll only those with work left.
 
-use crate::error::CatalogError;
-use crate::record::Record;
-use crate::registers::{Register, Update};
-use crate::{Bucket, Catalog};
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Record, Register, Update};
 use ringfort_jobs::Lease;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::form::ExtensionTag;
@@ -156,7 +153,7 @@ impl Rewrites<'_> {
     ///
     /// # Errors
     /// If the registers could not be listed.
-    pub async fn unfinished(self) -> Result<Vec<String>, CatalogError> {
+    pub(crate) async fn unfinished(self) -> Result<Vec<String>, CatalogError> {
         if !self.0.supports(ExtensionTag::REWRITES) {
             return Ok(Vec::new());
         }
@@ -164,12 +161,12 @@ impl Rewrites<'_> {
     }
 
     /// The register of a bucket's unfinished rewrite.
-    pub async fn register(self, bucket: &str) -> Result<Register<RewriteJob>, CatalogError> {
+    pub(crate) async fn register(self, bucket: &str) -> Result<Register<RewriteJob>, CatalogError> {
         self.0.registers().read(&format!("{ACTIVE}{bucket}")).await
     }
 
     /// Moves a finished rewrite out of the registers that gateways poll, unless it has been started again.
-    pub async fn archive(self, bucket: &str) -> Result<(), CatalogError> {
+    pub(crate) async fn archive(self, bucket: &str) -> Result<(), CatalogError> {
         let active = self.register(bucket).await?;
         if let Some(job) = active.record.clone().filter(|it| it.is_done) {
             let set = |_: Option<RewriteJob>| Ok::<_, CatalogError>(Update::Set(job.clone(), ()));

@@ -2,11 +2,7 @@
 //!
 //! A claim only saves work: two gateways that apply the same rules remove the same things.
 
-use super::Catalog;
-use super::buckets::Bucket;
-use super::error::CatalogError;
-use super::record::Record;
-use super::registers::Register;
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Record, Register};
 use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
@@ -47,17 +43,17 @@ impl Rules {
 
 /// A job, at `lifecycle/<bucket id>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LifecycleJob {
-    pub lease: Lease,
+pub(crate) struct LifecycleJob {
+    pub(crate) lease: Lease,
     /// The number of the day that this work is for.
     day: u64,
     /// The generation of the rules.
     generation: Generation,
     /// Whether the work is done.
-    pub is_done: bool,
+    pub(crate) is_done: bool,
     /// Where to resume; empty: at the beginning.
-    pub cursor: Vec<u8>,
-    pub removed: Removed,
+    pub(crate) cursor: Vec<u8>,
+    pub(crate) removed: Removed,
     extensions: Extensions,
 }
 
@@ -72,23 +68,23 @@ impl Record for LifecycleJob {
 
 /// What rules have removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removed {
+pub(crate) struct Removed {
     /// Expired objects: removed, or hidden by a delete marker.
-    pub objects: u64,
+    pub(crate) objects: u64,
     /// Older versions.
-    pub older_versions: u64,
+    pub(crate) older_versions: u64,
     /// Delete markers that were the only version left of their key.
-    pub delete_markers: u64,
+    pub(crate) delete_markers: u64,
     /// Uploads that were aborted.
-    pub uploads: u64,
+    pub(crate) uploads: u64,
     /// Bytes of the objects and versions.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Removed {
     /// How many of each kind, by its name in metrics.
     #[must_use]
-    pub const fn counts(&self) -> [(&'static str, u64); 4] {
+    pub(crate) const fn counts(&self) -> [(&'static str, u64); 4] {
         [
             ("object", self.objects),
             ("older-version", self.older_versions),
@@ -147,7 +143,7 @@ impl LifecycleJob {
     }
 
     /// Reads a bucket's register. Also returns the record that starts or resumes the day's work, unless that is done.
-    pub async fn read(
+    pub(crate) async fn read(
         catalog: &Catalog,
         bucket: &Bucket,
         day: u64,
@@ -159,7 +155,7 @@ impl LifecycleJob {
     }
 
     /// Deletes the jobs of buckets that no longer have rules.
-    pub async fn forget_others(
+    pub(crate) async fn forget_others(
         catalog: &Catalog,
         with_rules: &BTreeSet<BucketId>,
     ) -> Result<(), CatalogError> {
