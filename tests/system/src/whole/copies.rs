@@ -1,8 +1,10 @@
 //! Clients that copy objects between keys and buckets, whole and in parts, and mostly delete the source afterwards.
 //!
 //! Every write has a key of its own, so an acknowledged object must stay as it is until its client deletes it. Most chunks are long
-//! enough to be linked.
+//! enough to be linked, and the buckets keep no versions, so a deletion frees the source of a link. The writers of `objects` copy the
+//! versions that have other features.
 
+use super::exemption::Exemption;
 use super::feature::Feature;
 use super::objects::equip;
 use super::part::{Part, Run, Step};
@@ -102,16 +104,16 @@ impl Part for Copies {
     /// The closing has seen every chunk go. So a disk that counts more than its index names still keeps room for a link.
     fn check_emptied<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
-            if report.faults.keys().any(|fault| fault.destroys()) {
-                return Ok(());
-            }
+            let is_damaged = report.faults.keys().any(|fault| fault.destroys());
             let mut segments = Vec::new();
             for machine in &run.cluster.machines {
                 let machine = machine.lock();
                 let engines = machine.running.iter().flat_map(|it| it.node.engines());
                 segments.extend(engines.flat_map(|it| miscounted_segments(&it)));
             }
-            let counted = segments.is_empty().then_some(());
+            let is_right =
+                segments.is_empty() || is_damaged && Exemption::DamagedSegmentsMiscounted.excuses();
+            let counted = is_right.then_some(());
             let counted = counted.ok_or_else(|| format!("segments {segments:?} are miscounted"));
             report.check(Promise::SpaceReturns, counted);
             Ok(())

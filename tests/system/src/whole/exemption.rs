@@ -54,12 +54,29 @@ exemptions! {
 
     // Objects
     FutureVersions: RulesWork, Design, "a version that is dated far ahead expires only after that date";
+    ExpiryAwaitsLink: RulesWork, Design, "rules spare unsent versions, and after a recovery or a lost destination, the link waits for an operator";
+    ExpiryByWrongClocks: NoEarlyExpiry, Design, "ages follow the cluster's clocks, which were wrong by more than the bound";
+    RetentionByWrongClocks: LocksHold, Design, "retentions follow the cluster's clocks, which were wrong by more than the bound";
+    DamagedSegmentsMiscounted: SpaceReturns, Design, "a disk that has lost synced bytes may count its segments wrongly";
 
     // Change feeds
+    FeedGapAfterRecovery: FeedComplete, Design, "a recovery starts a new log, and has told the consumer of the gap";
 
     // Snapshots
+    ScheduleKeepsMarkers: RulesWork, KnownFault, "each scheduled snapshot holds a lone delete marker again, so it never expires";
+    SchedulePrunesRewindSource: RewindMatches, KnownFault, "a schedule deletes the snapshot that a restore is reading";
+    RewindHidesWithoutRoom: RewindMatches, KnownFault, "a restore whose copies exceed the quota still writes its delete markers";
+    RewindStaysArchived: RewindMatches, KnownFault, "a version that moved to a tier after it was replaced comes back archived";
+    RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
+    LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";
+    LostHistoryNotRefilled: ReplicaComplete, Design, "a store that is no Ringfort cannot take a lost version below a newer one";
+    ExpiryStaysLocal: ReplicaComplete, Design, "what lifecycle rules remove stays at the destination";
+    RecoveryLosesDeletions: ReplicaComplete, Design, "a recovery can lose the events of deletions";
+    OrderByWrongClocks: ForeignStays, Design, "dates order concurrent writes, and a clock that was far ahead has left wrong ones";
+    RecoveryStrandsBodies: TierMatches, Design, "a body from before a recovery stays, because it may be a lost version's last copy";
+    TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 
     // Two sites
 }

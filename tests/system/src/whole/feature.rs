@@ -43,6 +43,8 @@ pub enum Feature {
     Snapshots,
     /// Clients copy and move objects, whole and in parts.
     Copies,
+    /// The main bucket has a quota, which is sometimes reached.
+    Quotas,
 }
 
 /// Some features.
@@ -66,6 +68,7 @@ impl Feature {
         Self::TwoSites,
         Self::Snapshots,
         Self::Copies,
+        Self::Quotas,
     ];
 
     /// The feature of that name.

@@ -14,6 +14,8 @@ pub(in crate::whole) struct Sent {
     pub(in crate::whole) etag: Option<String>,
     /// Whether its success means that it has changed something.
     pub(in crate::whole) is_change: bool,
+    /// Whether it may cause any number of events.
+    pub(in crate::whole) is_bulk: bool,
     pub(in crate::whole) called: u64,
     pub(in crate::whole) returned: Option<u64>,
     pub(in crate::whole) returned_ms: u64,
@@ -21,6 +23,25 @@ pub(in crate::whole) struct Sent {
     pub(in crate::whole) request_id: Option<String>,
     /// The version that it has created.
     pub(in crate::whole) created: Option<String>,
+}
+
+impl Sent {
+    /// A change that an operator's command may have made.
+    pub(in crate::whole) fn possible(key: String, kind: EventKind) -> Self {
+        Self {
+            key,
+            kind,
+            etag: None,
+            is_change: false,
+            is_bulk: false,
+            called: 0,
+            returned: None,
+            returned_ms: 0,
+            outcome: Outcome::Unknown,
+            request_id: None,
+            created: None,
+        }
+    }
 }
 
 /// A status has said that everything before a time was delivered, when the consumer had this many events.
@@ -102,7 +123,10 @@ fn check_sources(sent: &[Sent], firsts: &Firsts<'_>) -> Result<(), String> {
             .iter()
             .position(|it| fits(it, Some(&event.source.request_id)));
         let source = answered.or_else(|| unused.iter().position(|it| fits(it, None)));
-        unused.swap_remove(source.ok_or_else(|| format!("{found:?}"))?);
+        let source = source.ok_or_else(|| format!("{found:?}"))?;
+        if !unused[source].is_bulk {
+            unused.swap_remove(source);
+        }
     }
     Ok(())
 }

@@ -255,6 +255,7 @@ impl FeedRun {
                 etag: (kind == EventKind::Put).then(|| etag(body.as_bytes()).replace('"', "")),
                 // An unversioned object may be gone already.
                 is_change: kind != EventKind::Delete || self.is_versioned,
+                is_bulk: false,
                 called: exchange.called,
                 returned,
                 returned_ms: cluster.client_clock.now_ms(),

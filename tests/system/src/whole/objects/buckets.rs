@@ -1,9 +1,10 @@
 //! Gives buckets the settings that a seed's features need.
 
 use super::TIER;
-use super::model::{BRIEF, Bucket, COLD};
+use super::model::{BRIEF, Bucket, COLD, MAIN, THINNED};
+use super::plan::BucketPlan;
 use crate::clients::client::{Client, Request, create_bucket};
-use crate::random::mix;
+
 use crate::whole::feature::Feature;
 use crate::whole::part::Run;
 use http::Method;
@@ -11,13 +12,11 @@ use ringfort_catalog::FeedState;
 use ringfort_s3::names::BucketName;
 use std::time::Duration;
 
-/// Sets the draw about default encryption apart from the others of a seed.
-const DEFAULTS: u64 = 0x64_6566_6175;
-
 pub(in crate::whole) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
     const VERSIONING: &str =
         "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    const OWNERSHIP: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
     create_bucket(run.clients, bucket.name).await?;
     if bucket.is_versioned {
         configure(run, bucket.name, "versioning", Some(VERSIONING)).await?;
@@ -25,12 +24,11 @@ pub(in crate::whole) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(),
     if bucket.has_locks {
         configure(run, bucket.name, "object-lock", Some(LOCK)).await?;
     }
+    if bucket.name == MAIN && BucketPlan::of(run).has_acls {
+        configure(run, MAIN, "ownershipControls", Some(OWNERSHIP)).await?;
+        configure(run, MAIN, "publicAccessBlock", None).await?;
+    }
     equip(run, bucket.name).await
-}
-
-pub(super) fn is_encrypted_by_default(run: Run<'_>) -> bool {
-    run.settings.has(Feature::Encryption)
-        && mix(run.cluster.world.seed ^ DEFAULTS).is_multiple_of(2)
 }
 
 /// Gives a bucket the seed's default encryption, and a feed.
@@ -40,7 +38,7 @@ pub(super) fn is_encrypted_by_default(run: Run<'_>) -> bool {
 pub async fn equip(run: Run<'_>, bucket: &str) -> Result<(), String> {
     const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
         <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
-    if is_encrypted_by_default(run) {
+    if BucketPlan::of(run).is_encrypted {
         configure(run, bucket, "encryption", Some(ENCRYPTION)).await?;
     }
     if !run.settings.has(Feature::Feed) {
@@ -62,7 +60,7 @@ pub async fn equip(run: Run<'_>, bucket: &str) -> Result<(), String> {
     changed.map(drop).map_err(|error| error.to_string())
 }
 
-/// Gives a bucket the seed's lifecycle rules. Keys under `cold/` move to the tier; those under `brief/` also expire.
+/// Gives a bucket the seed's lifecycle rules. They apply to [`COLD`], [`BRIEF`] and [`THINNED`].
 ///
 /// # Errors
 /// A request failed.
@@ -75,12 +73,24 @@ pub async fn put_lifecycle_rules(run: Run<'_>, bucket: &str) -> Result<(), Strin
          <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>\
          <AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
     )];
+    rules.push(format!(
+        "<Filter><Prefix>{THINNED}</Prefix></Filter>\
+         <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>\
+         <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>"
+));
     if run.settings.has(Feature::Tiers) {
+        let current =
+            format!("<Transition><Days>0</Days><StorageClass>{TIER}</StorageClass></Transition>");
+        let moves = [
+            (COLD, current.as_str()),
+            (BRIEF, current.as_str()),
+            (THINNED, ""),
+        ];
         // Small versions move only by a rule that filters by size.
-        rules.extend([COLD, BRIEF].map(|prefix| {
+        rules.extend(moves.map(|(prefix, current)| {
             format!(
                 "<Filter><And><Prefix>{prefix}</Prefix><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></And></Filter>\
-                 <Transition><Days>0</Days><StorageClass>{TIER}</StorageClass></Transition>\
+                 {current}\
                  <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>{TIER}</StorageClass>\
                  </NoncurrentVersionTransition>"
             )

@@ -1,132 +1,40 @@
-//! What one key may hold, given what its only writer was told. Pure.
+//! What one key may hold, given what its only writer was told, and which rewinds an operator has asked for. Pure.
 //!
 //! A request without a definite answer may take effect at any later time, also after the writer's next requests.
 
+use super::entry::{Broken, Entry, FOREVER_MS, Listed, Presence, Seen};
+use super::expiry::Expiry;
 use crate::recorded::line::Outcome;
+use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
-use bytes::Bytes;
 
-/// The id of the only version of a key without versions.
-pub(super) const NULL: &str = "null";
-/// A retention that outlasts every run but its closing: 1 January 2099.
-pub(super) const FOREVER_MS: u64 = 4_070_908_800_000;
-
-/// A broken promise, and what shows it.
-pub(super) type Broken = (Promise, String);
+/// The bucket's default retention of a day lasts at least this long, which is longer than any run.
+pub(super) const DEFAULT_RETENTION_MS: u64 = 23 * 3_600_000;
 
 /// What may happen to a key without its writer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     pub(super) is_versioned: bool,
-    /// A lifecycle rule may remove versions of this age.
-    pub(super) expires_after_ms: Option<u64>,
+    /// Whether a lifecycle rule expires its current and its older versions, each after a day.
+    pub(super) expires: bool,
     /// How far the cluster's time may be from the writer's. `None`: by any amount.
     pub(super) slack_ms: Option<u64>,
 }
 
-/// Whether a version exists.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Presence {
-    /// Its write has no answer, and nobody has seen it.
-    #[default]
+/// Whether the bucket has a default retention.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DefaultRetention {
+    Off,
     InDoubt,
-    /// It does, unless it has expired.
-    There,
-    /// A deletion has no answer.
-    MaybeRemoved,
-    Gone,
+    SinceMs(u64),
 }
 
-/// A value that requests replace.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Label<T> {
-    acknowledged: T,
-    in_doubt: Vec<T>,
-}
-
-impl<T: Copy + PartialEq> Label<T> {
-    pub(super) fn set(&mut self, value: T, outcome: Outcome) {
-        match outcome {
-            Outcome::Ok => self.acknowledged = value,
-            Outcome::Unknown => self.in_doubt.push(value),
-            Outcome::No | Outcome::Refused => {}
-        }
-    }
-
-    fn may_be(&self, value: T) -> bool {
-        self.acknowledged == value || self.in_doubt.contains(&value)
-    }
-}
-
-/// A version or a delete marker that was sent.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Entry {
-    /// Its number among the key's writes, which its metadata repeat.
-    pub(super) write: usize,
-    pub(super) id: Option<String>,
-    pub(super) etag: Option<String>,
-    /// `None`: a delete marker.
-    pub(super) body: Option<Body>,
-    pub(super) sent_ms: u64,
-    pub(super) presence: Presence,
-    /// Only acknowledged versions have a known place among the others.
-    pub(super) is_acknowledged: bool,
-    pub(super) is_encrypted: bool,
-    /// How many tags it has.
-    pub(super) tags: Label<usize>,
-    pub(super) hold: Label<bool>,
-    /// Retentions only grow: the longest that was acknowledged, and the longest that was sent.
-    pub(super) retained_until_ms: (u64, u64),
-}
-
-/// Bytes that print as their length.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Body(pub(super) Bytes);
-
-impl std::fmt::Debug for Body {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} bytes", self.0.len())
-    }
-}
-
-impl Entry {
-    pub(super) fn may_be_locked(&self, now_ms: u64) -> bool {
-        self.hold.may_be(true) || self.retained_until_ms.1 > now_ms
-    }
-
-    fn is_surely_locked(&self, now_ms: u64, rules: Rules) -> bool {
-        let latest_ms = rules.slack_ms.map_or(FOREVER_MS - 1, |it| now_ms + it);
-        !self.hold.may_be(false) || self.retained_until_ms.0 > latest_ms
-    }
-
-    fn breaks(&self, promise: Promise, how: impl std::fmt::Debug) -> Broken {
-        (promise, format!("{how:?}, but the model has {self:?}"))
-    }
-}
-
-/// What a GET has shown.
-#[derive(Debug)]
-pub(super) struct Seen {
-    pub(super) write: Option<usize>,
-    pub(super) id: String,
-    pub(super) etag: String,
-    /// Where the bytes begin in the version.
-    pub(super) offset: usize,
-    pub(super) body: Body,
-    pub(super) is_encrypted: bool,
-    pub(super) tags: usize,
-    pub(super) is_held: bool,
-    pub(super) retained_until_ms: u64,
-}
-
-/// A row of a listing of versions.
+/// A request for a rewind, which may add one version to the key.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
-    pub(super) key: String,
-    pub(super) id: String,
-    /// `None`: a delete marker.
-    pub(super) etag: Option<String>,
-    pub(super) class: String,
+pub(super) struct Rewind {
+    pub(super) sent_ms: u64,
+    /// The id and the write of the version that it copies. `None`: it adds a delete marker.
+    pub(super) source: Option<(String, usize)>,
 }
 
 /// One key.
@@ -135,7 +43,11 @@ pub(super) struct Key {
     pub(super) rules: Rules,
     /// Oldest first. Refused writes stay as entries that are gone, so that a write's number is its place.
     pub(super) entries: Vec<Entry>,
-    /// Without versions, a deletion in doubt can hit any later object.
+    pub(super) default_retention: DefaultRetention,
+    pub(super) rewinds: Vec<Rewind>,
+    /// How many markers have appeared that only a rewind or a deletion in doubt explains.
+    claimed_markers: usize,
+    /// A forced deletion in doubt can hit any later object, and so can any deletion without versions.
     has_deletion_in_doubt: bool,
     /// Whether a version was seen to expire.
     pub(super) has_expired: bool,
@@ -146,6 +58,9 @@ impl Key {
         Self {
             rules,
             entries: Vec::new(),
+            default_retention: DefaultRetention::Off,
+            rewinds: Vec::new(),
+            claimed_markers: 0,
             has_deletion_in_doubt: false,
             has_expired: false,
         }
@@ -166,9 +81,9 @@ impl Key {
 
     /// Records the write of a version or a marker.
     pub(super) fn written(&mut self, mut entry: Entry, outcome: Outcome) {
-        entry.is_acknowledged = outcome == Outcome::Ok && entry.id.is_some();
+        entry.is_acknowledged = outcome == Outcome::Ok;
         entry.presence = match outcome {
-            _ if entry.is_acknowledged => Presence::There,
+            Outcome::Ok if entry.id.is_some() => Presence::There,
             Outcome::Ok | Outcome::Unknown => Presence::InDoubt,
             Outcome::No | Outcome::Refused => Presence::Gone,
         };
@@ -182,9 +97,30 @@ impl Key {
             }
         }
         self.entries.push(entry);
+        if outcome == Outcome::Ok {
+            self.apply_default_retention(self.entries.len() - 1);
+        }
     }
 
-    /// Records the deletion of a key without versions.
+    /// Called once a version is known to exist.
+    fn apply_default_retention(&mut self, write: usize) {
+        let entry = &mut self.entries[write];
+        if entry.body.is_none() || entry.retained_until_ms.1 > 0 {
+            return;
+        }
+        let surely_ms = match self.default_retention {
+            DefaultRetention::Off => return,
+            DefaultRetention::SinceMs(since_ms)
+                if since_ms < entry.sent_ms && self.rules.slack_ms.is_some() =>
+            {
+                entry.sent_ms + DEFAULT_RETENTION_MS
+            }
+            DefaultRetention::InDoubt | DefaultRetention::SinceMs(_) => 0,
+        };
+        entry.retained_until_ms = (surely_ms, FOREVER_MS - 1);
+    }
+
+    /// Records a forced deletion, or that of a key without versions.
     pub(super) fn deleted(&mut self, outcome: Outcome) {
         self.has_deletion_in_doubt |= outcome == Outcome::Unknown;
         if outcome == Outcome::Ok {
@@ -194,7 +130,7 @@ impl Key {
 
     fn replace_known(&mut self) {
         for entry in &mut self.entries {
-            if entry.presence != Presence::InDoubt {
+            if entry.presence != Presence::InDoubt || entry.is_acknowledged {
                 entry.presence = Presence::Gone;
             }
         }
@@ -208,8 +144,11 @@ impl Key {
         now_ms: u64,
     ) -> Result<(), Broken> {
         let entry = &mut self.entries[write];
+        if entry.may_be_locked(now_ms) {
+            Promise::LocksHold.checked();
+        }
         match outcome {
-            Outcome::Ok if entry.is_surely_locked(now_ms, self.rules) => {
+            Outcome::Ok if entry.is_surely_locked(now_ms, self.rules.slack_ms) => {
                 return Err(entry.breaks(Promise::LocksHold, "a DELETE succeeded"));
             }
             Outcome::Ok => entry.presence = Presence::Gone,
@@ -233,26 +172,26 @@ impl Key {
     /// Judges an answer that says that a version does not exist.
     pub(super) fn missed(&mut self, id: &str, now_ms: u64) -> Result<(), Broken> {
         let known = self.known().find(|it| it.id.as_deref() == Some(id));
-        let Some(entry) = known else {
-            return Ok(());
-        };
-        if entry.is_surely_locked(now_ms, self.rules) {
+        match known.map(|it| it.write) {
+            Some(write) => self.vanished(write, &[], now_ms),
+            None => Ok(()),
+        }
+    }
+
+    /// `left`: the versions that the key was seen to keep.
+    fn vanished(&mut self, write: usize, left: &[Listed], now_ms: u64) -> Result<(), Broken> {
+        let entry = &self.entries[write];
+        if entry.is_surely_locked(now_ms, self.rules.slack_ms) {
             return Err(entry.breaks(Promise::LocksHold, "it is gone"));
         }
-        let write = entry.write;
-        if entry.presence == Presence::There && !self.has_deletion_in_doubt {
-            let Some(age_ms) = self.rules.expires_after_ms else {
+        if entry.presence != Presence::MaybeRemoved && !self.has_deletion_in_doubt {
+            if !self.rules.expires {
                 return Err(entry.breaks(Promise::VersionsStay, "it is gone"));
-            };
-            // A rule removes a lone marker at any age. An older write in doubt may have replaced the object, and expired.
-            let has_any_age =
-                entry.body.is_none() || !self.rules.is_versioned && self.has_writes_in_doubt();
-            let is_young = |slack_ms| now_ms + slack_ms < entry.sent_ms + age_ms;
-            if !has_any_age && self.rules.slack_ms.is_some_and(is_young) {
-                return Err(entry.breaks(
-                    Promise::NoEarlyExpiry,
-                    format_args!("it is gone at {now_ms}"),
-                ));
+            }
+            let due_ms = self.expiry().of_version_ms(entry, left);
+            if !self.has_reached(due_ms, now_ms) {
+                let how = format!("it is gone at {now_ms}, before {due_ms}");
+                return Err(entry.breaks(Promise::NoEarlyExpiry, how));
             }
             self.has_expired = true;
         }
@@ -260,11 +199,72 @@ impl Key {
         Ok(())
     }
 
+    fn expiry(&self) -> Expiry<'_> {
+        Expiry {
+            entries: &self.entries,
+            is_versioned: self.rules.is_versioned,
+            rewound_ms: self.rewinds.first().map(|it| it.sent_ms),
+            slack_ms: self.rules.slack_ms.unwrap_or(0),
+        }
+    }
+
+    fn has_reached(&self, due_ms: u64, now_ms: u64) -> bool {
+        if self.rules.slack_ms.is_none() {
+            return due_ms <= now_ms || Exemption::ExpiryByWrongClocks.excuses();
+        }
+        Promise::NoEarlyExpiry.checked();
+        due_ms <= now_ms
+    }
+
+    /// Finds the entry of a version that was read. A rewind's copy repeats the metadata of its source, and gets a new entry.
+    fn identify(&mut self, seen: &Seen) -> Option<usize> {
+        let written = self.entries.get(seen.write?)?;
+        let copies = self
+            .entries
+            .iter()
+            .filter(|it| it.rewound_from == seen.write);
+        if let Some(copy) = copies.clone().find(|it| it.id.as_ref() == Some(&seen.id)) {
+            return Some(copy.write);
+        }
+        let rewinds: Vec<_> = self
+            .rewinds
+            .iter()
+            .filter_map(|it| {
+                let (id, write) = it.source.as_ref()?;
+                (*write == written.write).then_some((id, it.sent_ms))
+            })
+            .collect();
+        // The first rewind to a write can only have had the original as its source.
+        let Some(&(_, sent_ms)) = rewinds.first().filter(|(id, _)| **id != seen.id) else {
+            return Some(written.write);
+        };
+        if copies.count() >= rewinds.len() {
+            return None;
+        }
+        let mut copy = written.rewound(self.entries.len(), sent_ms);
+        copy.id = Some(seen.id.clone());
+        copy.tags.set(seen.tags, Outcome::Ok);
+        self.entries.push(copy);
+        Some(self.entries.len() - 1)
+    }
+
     /// Judges what a GET has shown.
     pub(super) fn seen(&mut self, seen: &Seen) -> Result<(), Broken> {
-        let Some(entry) = seen.write.and_then(|write| self.entries.get(write)) else {
+        for promise in [
+            Promise::VersionsStay,
+            Promise::NoPhantoms,
+            Promise::ReadsBack,
+            Promise::LabelsStay,
+        ] {
+            promise.checked();
+        }
+        let Some(write) = self.identify(seen) else {
             return Err((Promise::NoPhantoms, format!("{seen:?}")));
         };
+        if self.entries[write].presence == Presence::InDoubt {
+            self.apply_default_retention(write);
+        }
+        let entry = &self.entries[write];
         let differs = |known: &Option<String>, shown| known.as_ref().is_some_and(|it| it != shown);
         let rest = entry.body.as_ref().and_then(|it| it.0.get(seen.offset..));
         if entry.presence == Presence::Gone {
@@ -284,7 +284,6 @@ impl Key {
         {
             return Err(entry.breaks(Promise::LabelsStay, seen));
         }
-        let write = entry.write;
         if entry.presence == Presence::InDoubt {
             if !self.rules.is_versioned {
                 self.replace_known();
@@ -296,6 +295,15 @@ impl Key {
         Ok(())
     }
 
+    /// Judges a version's ACL.
+    pub(super) fn seen_acl(&self, write: usize, is_public: bool) -> Result<(), Broken> {
+        let entry = &self.entries[write];
+        match entry.is_public.may_be(is_public) {
+            true => Ok(()),
+            false => Err(entry.breaks(Promise::LabelsStay, format_args!("public: {is_public}"))),
+        }
+    }
+
     pub(super) fn has_id(&self, id: &str) -> bool {
         self.entries.iter().any(|it| it.id.as_deref() == Some(id))
     }
@@ -303,14 +311,17 @@ impl Key {
     /// Judges a listing of all versions of the key. Only a GET can tell whose a body with an unknown id is.
     pub(super) fn listed(&mut self, listed: &[Listed], now_ms: u64) -> Result<(), Broken> {
         let mut newer = usize::MAX;
-        for row in listed {
+        if listed.len() > 1 {
+            Promise::NewestFirst.checked();
+        }
+        for (at, row) in listed.iter().enumerate() {
             let named = self
                 .entries
                 .iter()
                 .find(|it| it.id.as_ref() == Some(&row.id));
             let Some(entry) = named else {
                 if row.etag.is_none() {
-                    self.adopt_marker(row)?;
+                    self.adopt_marker(row, &listed[at + 1..], now_ms)?;
                 }
                 continue;
             };
@@ -324,36 +335,58 @@ impl Key {
                 return Err(entry.breaks(Promise::NewestFirst, listed));
             }
         }
-        let ids = self.known().filter_map(|it| it.id.clone());
-        let missing: Vec<_> = ids
-            .filter(|id| listed.iter().all(|it| it.id != *id))
-            .collect();
-        missing.iter().try_for_each(|id| self.missed(id, now_ms))
+        let is_owed = |it: &&Entry| match it.presence {
+            Presence::There | Presence::MaybeRemoved => true,
+            Presence::InDoubt => it.is_acknowledged,
+            Presence::Gone => false,
+        };
+        let missing = self
+            .entries
+            .iter()
+            .filter(is_owed)
+            .filter(|it| !it.is_among(listed));
+        let missing: Vec<_> = missing.map(|it| it.write).collect();
+        missing
+            .into_iter()
+            .try_for_each(|write| self.vanished(write, listed, now_ms))
     }
 
-    /// Markers are all alike, so any one in doubt will do. Lifecycle rules make their own.
-    fn adopt_marker(&mut self, row: &Listed) -> Result<(), Broken> {
-        let is_open = |it: &Entry| it.body.is_none() && it.presence == Presence::InDoubt;
-        let write = match self.entries.iter().position(is_open) {
-            _ if self.rules.expires_after_ms.is_some() => {
-                let write = self.entries.len();
-                self.entries.push(Entry {
-                    write,
-                    ..Entry::default()
+    /// A lifecycle rule makes a marker once an object is due. Otherwise, any rewind or deletion in doubt explains one.
+    fn adopt_marker(&mut self, row: &Listed, below: &[Listed], now_ms: u64) -> Result<(), Broken> {
+        let is_open = |it: &&Entry| it.body.is_none() && it.presence == Presence::InDoubt;
+        let requests = self.entries.iter().filter(is_open).count()
+            + self.rewinds.iter().filter(|it| it.source.is_none()).count();
+        let due_ms = self.expiry().of_new_marker_ms(below);
+        // Its date is rounded down to a second.
+        let made_by_ms = now_ms.min(row.modified_ms + 999);
+        if !self.rules.expires || !self.has_reached(due_ms, made_by_ms) {
+            if self.claimed_markers >= requests {
+                return Err(match self.rules.expires {
+                    true => (
+                        Promise::NoEarlyExpiry,
+                        format!("{row:?} hides an object before {due_ms}"),
+                    ),
+                    false => (Promise::NoPhantoms, format!("{row:?}")),
                 });
-                write
             }
-            Some(write) => write,
-            None => return Err((Promise::NoPhantoms, format!("{row:?}"))),
-        };
-        let entry = &mut self.entries[write];
-        (entry.id, entry.presence) = (Some(row.id.clone()), Presence::There);
+            self.claimed_markers += 1;
+        }
+        self.entries.push(Entry {
+            write: self.entries.len(),
+            id: Some(row.id.clone()),
+            sent_ms: row
+                .modified_ms
+                .saturating_sub(self.rules.slack_ms.unwrap_or(0)),
+            decided_ms: Some(now_ms),
+            presence: Presence::There,
+            ..Entry::default()
+        });
         Ok(())
     }
 
     /// From now on nothing changes the key: no request is on its way, and no rule applies.
     pub(super) fn settle(&mut self) {
-        (self.rules.expires_after_ms, self.has_deletion_in_doubt) = (None, false);
+        (self.rules.expires, self.has_deletion_in_doubt) = (false, false);
         for entry in &mut self.entries {
             if entry.presence == Presence::MaybeRemoved {
                 entry.presence = Presence::There;
@@ -365,11 +398,12 @@ impl Key {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::whole::objects::entry::Body;
 
-    fn key(expires_after_ms: Option<u64>) -> Key {
+    fn key(expires: bool) -> Key {
         let mut key = Key::new(Rules {
             is_versioned: true,
-            expires_after_ms,
+            expires,
             slack_ms: Some(100),
         });
         let entry = Entry {
@@ -402,19 +436,63 @@ mod tests {
     #[test]
     fn a_version_may_go_only_by_a_deletion_or_in_its_time() {
         assert_eq!(
-            broken(key(None).listed(&[], 9_000)),
+            broken(key(false).listed(&[], 9_000)),
             Some(Promise::VersionsStay)
         );
         assert_eq!(
-            broken(key(Some(2_000)).missed("v", 1_000)),
+            broken(key(true).missed("v", 5_000)),
             Some(Promise::NoEarlyExpiry)
         );
-        assert_eq!(broken(key(Some(2_000)).missed("v", 1_950)), None);
+        assert_eq!(broken(key(true).missed("v", 7_950)), None);
+    }
+
+    #[test]
+    fn noncurrent_days_count_from_the_replacement() {
+        for (now_ms, verdict) in [(4_500, Some(Promise::NoEarlyExpiry)), (5_950, None)] {
+            let mut key = key(true);
+            let next = Entry {
+                write: 1,
+                sent_ms: 2_500,
+                ..Entry::default()
+            };
+            key.written(next, Outcome::Unknown);
+            assert_eq!(broken(key.missed("v", now_ms)), verdict);
+        }
+    }
+
+    #[test]
+    fn a_rule_makes_no_marker_before_its_time() {
+        for (modified_ms, verdict) in [(2_000, Some(Promise::NoEarlyExpiry)), (4_000, None)] {
+            let marker = Listed {
+                id: "m".to_owned(),
+                modified_ms,
+                ..Listed::default()
+            };
+            assert_eq!(broken(key(true).listed(&[marker], 9_000)), verdict);
+        }
+    }
+
+    #[test]
+    fn a_rewind_explains_one_copy() {
+        let (mut key, source) = (key(false), Some(("v".to_owned(), 0)));
+        key.rewinds.push(Rewind { sent_ms: 0, source });
+        for (id, verdict) in [
+            ("copy", None),
+            ("v", None),
+            ("copy", None),
+            ("more", Some(Promise::NoPhantoms)),
+        ] {
+            let seen = Seen {
+                id: id.to_owned(),
+                ..seen("bytes")
+            };
+            assert_eq!(broken(key.seen(&seen)), verdict);
+        }
     }
 
     #[test]
     fn a_deletion_in_doubt_is_final_once_it_shows() {
-        let mut key = key(None);
+        let mut key = key(false);
         assert_eq!(broken(key.removed(0, Outcome::Unknown, 0)), None);
         assert_eq!(broken(key.seen(&seen("bytes"))), None);
         assert_eq!(broken(key.seen(&seen("other"))), Some(Promise::ReadsBack));
@@ -424,7 +502,7 @@ mod tests {
 
     #[test]
     fn a_hold_protects_until_its_release_may_have_arrived() {
-        let mut key = key(Some(0));
+        let mut key = key(true);
         key.entries[0].hold.set(true, Outcome::Ok);
         assert_eq!(broken(key.seen(&seen("bytes"))), Some(Promise::LabelsStay));
         assert_eq!(

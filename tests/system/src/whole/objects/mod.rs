@@ -2,18 +2,28 @@
 //!
 //! Each key has one writer, which keeps the model simple. The other workloads check races between clients.
 //!
-//! - `buckets`: their settings; `writer`: what changes them; `reader`: what looks at them;
-//! - `key`: what one key may hold; `model`: all keys.
+//! - `plan`, `buckets`: their settings; `owner`: who changes those meanwhile;
+//! - `writer`: what changes the objects; `reader`: what looks at them; `rules`: what lifecycle rules owe at rest;
+//! - `entry`: one version; `key`: what one key may hold; `expiry`: from when on; `model`: all keys.
 
 mod buckets;
+mod entry;
+mod expiry;
 mod key;
 mod model;
+mod owner;
+mod plan;
 mod reader;
+mod rules;
 mod writer;
 
 pub(super) use buckets::{configure, create};
 pub use buckets::{equip, put_lifecycle_rules};
-pub use model::{Bucket, MAIN, Model, PLAIN, Version};
+pub use model::{BRIEF, Bucket, COLD, KEEP, MAIN, Model, PLAIN, THINNED, Version};
+pub(super) use owner::{loosen_quota, tighten_quota};
+pub use plan::BucketPlan;
+pub(super) use reader::WRITE;
+pub(super) use rules::check_lone_markers;
 
 use super::cluster::Cluster;
 use super::fault::Fault;
@@ -26,14 +36,16 @@ use super::settings::Settings;
 use super::{pieces, rewrites};
 use crate::random::mix;
 use crate::recorded::line::Outcome;
+use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
+use entry::Listed;
 use futures_util::future::{OptionFuture, join_all};
-use key::Listed;
-use model::{BRIEF, COLD, WRITERS};
+use model::WRITERS;
 use parking_lot::Mutex;
 use reader::Reader;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::id::Era;
+use ringfort_types::event::EventKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,16 +94,13 @@ impl Objects {
     }
 
     async fn check_at_rest(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
-        let (model, done) = (run.model, std::mem::take(&mut *self.done.lock()));
+        let (model, mut done) = (run.model, std::mem::take(&mut *self.done.lock()));
         done.count(report);
+        done.add_rewinds(model);
         let mut reader = Reader::new(model, run.clients);
         if run.settings.has(Feature::Lifecycle) {
-            // A version that is dated ahead expires only when its date has come.
-            let is_far = |it: &Fault| matches!(it, Fault::ClocksFar | Fault::ClockSpike);
-            if !report.faults.keys().any(is_far) {
-                reader.audit_all().await?;
-                report.check(Promise::RulesWork, await_rules(run, &mut reader).await);
-            }
+            reader.audit_all().await?;
+            rules::check(run, report).await;
             for bucket in model.buckets() {
                 configure(run, bucket.name, "lifecycle", None).await?;
             }
@@ -142,7 +151,12 @@ impl Part for Objects {
                 .settings
                 .has(Feature::Rewrites)
                 .then(|| rewrites::run_in(run.cluster, MAIN, &stop));
-            let (written, rewritten) = tokio::join!(writers, OptionFuture::from(rewriter));
+            let (written, rewritten, retained, limited) = tokio::join!(
+                writers,
+                OptionFuture::from(rewriter),
+                owner::retain_by_default(run, &stop),
+                owner::vary_quota(run, &stop)
+            );
             let mut done = self.done.lock();
             done.rewritten = rewritten.unwrap_or(0);
             for (sent, operations) in written {
@@ -151,7 +165,7 @@ impl Part for Objects {
                     done.sent.entry(bucket).or_default().push(sent);
                 }
             }
-            Ok(())
+            retained.and(limited)
         })
     }
 
@@ -161,6 +175,20 @@ impl Part for Objects {
 }
 
 impl Done {
+    fn add_rewinds(&mut self, model: &Model) {
+        for place in model.places() {
+            for rewind in model.with(&place, |key| key.rewinds.clone()) {
+                let kind = rewind
+                    .source
+                    .map_or(EventKind::DeleteMarkerCreated, |_| EventKind::Copy);
+                self.sent
+                    .entry(place.0)
+                    .or_default()
+                    .push(Sent::possible(place.1.clone(), kind));
+            }
+        }
+    }
+
     fn count(&self, report: &mut Report) {
         report.operations += self.operations;
         *report.asked.entry("with features".to_owned()).or_default() += self.operations;
@@ -170,47 +198,6 @@ impl Done {
             report.unknown += u64::from(sent.outcome == Outcome::Unknown);
         }
     }
-}
-
-/// Waits until every version that no lock protects has expired, and every cold one has the tier's class.
-async fn await_rules(run: Run<'_>, reader: &mut Reader<'_>) -> Result<(), String> {
-    let (places, mut waited_s) = (run.model.places(), 0);
-    // Rules leave a version alone until it is replicated. After a recovery or the loss of its destination, a link waits for an
-    // operator, who comes later in the run.
-    let is_recovered = run.cluster.layout().is_some_and(|it| it.era > Era(0));
-    let may_await_replication = run.settings.has(Feature::Replication)
-        && (is_recovered || run.settings.faults.contains(&Fault::StoreLoses));
-    for bucket in run.model.buckets() {
-        let is_due = |row: &Listed| {
-            let place = (bucket.name, row.key.clone());
-            let is_excused = may_await_replication && bucket.name == MAIN;
-            if row.etag.is_none() || !places.contains(&place) || is_excused {
-                return false;
-            }
-            if row.key.starts_with(COLD) {
-                return run.settings.has(Feature::Tiers) && row.class != TIER;
-            }
-            let is_locked = run.model.with(&place, |key| {
-                let entry = key.known().find(|it| it.id.as_ref() == Some(&row.id));
-                entry.is_some_and(|it| it.may_be_locked(key::FOREVER_MS - 1))
-            });
-            row.key.starts_with(BRIEF) && !is_locked
-        };
-        loop {
-            let listed = reader
-                .insist(async |it| it.list(bucket.name, "").await)
-                .await?;
-            let Some(due) = listed.into_iter().find(&is_due) else {
-                break;
-            };
-            if waited_s == WITHIN_S {
-                return Err(format!("no rule applies to {due:?} in {}", bucket.name));
-            }
-            waited_s += 1;
-            sleep(Duration::from_secs(1)).await;
-        }
-    }
-    Ok(())
 }
 
 /// Waits until the consumer's events account for the requests, and for what is stored.
@@ -234,9 +221,10 @@ async fn check_events(
         run.model.note(Feature::Feed, !events.is_empty());
         judged.violations.clear();
         check::judge(sent, &events, &[], &stored, &mut judged);
-        // A recovery starts a new log, and tells the consumer that events may be missing.
         let is_recovered = run.cluster.layout().is_some_and(|it| it.era > Era(0));
-        if judged.violations.is_empty() || is_recovered && !sink.gaps().is_empty() {
+        if judged.violations.is_empty()
+            || is_recovered && !sink.gaps().is_empty() && Exemption::FeedGapAfterRecovery.excuses()
+        {
             return;
         }
         sleep(Duration::from_secs(1)).await;

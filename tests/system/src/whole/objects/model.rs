@@ -1,25 +1,29 @@
 //! What the buckets must hold: their keys, and the promises that answers have broken.
 
-use super::key::{Broken, Entry, Key, Presence, Rules};
+use super::entry::{Broken, Entry, Presence};
+use super::key::{DefaultRetention, Key, Rewind, Rules};
 use super::reader::Reader;
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::fault::Fault;
 use crate::whole::feature::{Feature, Features};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
-use crate::whole::settings::{LIFECYCLE_DAY, MAX_CLOCK_SKEW_MS, Settings};
+use crate::whole::settings::{MAX_CLOCK_SKEW_MS, Settings};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use tokio::sync::RwLock;
 
 /// Each has its own keys: one under each prefix in each bucket.
 pub(super) const WRITERS: usize = 3;
 /// No lifecycle rule applies to these keys.
-pub(super) const KEEP: &str = "keep/";
+pub const KEEP: &str = "keep/";
 /// These move to the tier.
-pub(super) const COLD: &str = "cold/";
+pub const COLD: &str = "cold/";
 /// These move to the tier, and expire after a day.
-pub(super) const BRIEF: &str = "brief/";
+pub const BRIEF: &str = "brief/";
+/// Older versions of these move to the tier and expire, and so do lone delete markers. The model has no such keys.
+pub const THINNED: &str = "thin/";
 
 /// The bucket that has all features of a seed.
 pub const MAIN: &str = "main";
@@ -61,6 +65,8 @@ pub(super) type Place = (&'static str, String);
 
 /// The model.
 pub struct Model {
+    /// Clients share this while they change the buckets. Whoever holds it alone stops them.
+    pub gate: RwLock<()>,
     buckets: Vec<Bucket>,
     keys: Mutex<BTreeMap<Place, Key>>,
     /// The first of each promise: later ones often follow from it.
@@ -88,16 +94,20 @@ impl Model {
             false => vec![main],
         };
         // Expiry and retention follow most replicas' clocks, which only these faults set off by more than the bound.
-        let is_off = |it: &Fault| matches!(it, Fault::ClockBeyond | Fault::ClocksFar);
-        let slack_ms = (!settings.faults.iter().any(is_off)).then_some(2 * MAX_CLOCK_SKEW_MS);
-        let day_ms = u64::try_from(LIFECYCLE_DAY.as_millis()).ok();
+        let is_off = |it: &Fault| {
+            matches!(
+                it,
+                Fault::ClockBeyond | Fault::ClocksFar | Fault::ClockSpike
+            )
+        };
+        let skew_ms = MAX_CLOCK_SKEW_MS * u64::from(settings.faults.contains(&Fault::ClockWithin));
+        let slack_ms = (!settings.faults.iter().any(is_off)).then_some(skew_ms);
         let mut keys = BTreeMap::new();
         for bucket in &buckets {
             for prefix in [KEEP, COLD, BRIEF] {
                 let rules = Rules {
                     is_versioned: bucket.is_versioned,
-                    expires_after_ms: day_ms
-                        .filter(|_| prefix == BRIEF && settings.has(Feature::Lifecycle)),
+                    expires: prefix == BRIEF && settings.has(Feature::Lifecycle),
                     slack_ms,
                 };
                 let places = (0..WRITERS).map(|writer| (bucket.name, format!("{prefix}{writer}")));
@@ -105,6 +115,7 @@ impl Model {
             }
         }
         Self {
+            gate: RwLock::default(),
             buckets,
             keys: Mutex::new(keys),
             broken: Mutex::default(),
@@ -129,8 +140,7 @@ impl Model {
                     key: name.clone(),
                     id: entry.id.clone()?,
                     body: entry.body.clone()?.0,
-                    is_certain: entry.presence == Presence::There
-                        && key.rules.expires_after_ms.is_none(),
+                    is_certain: entry.presence == Presence::There && !key.rules.expires,
                     is_encrypted: entry.is_encrypted,
                     is_locked: entry.may_be_locked(0),
                 })
@@ -151,6 +161,38 @@ impl Model {
                 change(&mut key.entries[write]);
             }
         });
+    }
+
+    /// Announces one request to rewind the main bucket's keys under `prefix`, and returns those keys. `source` gives the id and the
+    /// write of the object that a key is to show.
+    pub(in crate::whole) fn expect_rewind(
+        &self,
+        prefix: &str,
+        sent_ms: u64,
+        source: impl Fn(&str) -> Option<(String, usize)>,
+    ) -> Vec<String> {
+        let mut names = Vec::new();
+        for ((bucket, name), key) in self.keys.lock().iter_mut() {
+            if *bucket == MAIN && name.starts_with(prefix) {
+                key.rewinds.push(Rewind {
+                    sent_ms,
+                    source: source(name),
+                });
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    /// Says that the last request has left a key alone.
+    pub(in crate::whole) fn cancel_rewind(&self, name: String) {
+        self.with(&(MAIN, name), |key| key.rewinds.pop());
+    }
+
+    pub(super) fn set_default_retention(&self, retention: DefaultRetention) {
+        for place in self.places().iter().filter(|it| it.0 == MAIN) {
+            self.with(place, |key| key.default_retention = retention);
+        }
     }
 
     /// Reads every version, and compares it.

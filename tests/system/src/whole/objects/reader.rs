@@ -1,6 +1,6 @@
 //! Reads and lists versions, and shows the answers to the model.
 
-use super::key::{Body, Listed, NULL, Seen};
+use super::entry::{Body, Listed, NULL, Seen};
 use super::model::{Model, Place};
 use crate::clients::client::{Answer, Client, Request};
 use crate::clients::cluster::Cluster as Clients;
@@ -13,7 +13,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
 /// The header that says which write of its key a version is.
-pub(super) const WRITE: &str = "x-amz-meta-write";
+pub(in crate::whole) const WRITE: &str = "x-amz-meta-write";
 const PATIENCE: Duration = Duration::from_secs(30);
 /// At rest, a read is tried this often.
 const TRIES: usize = 60;
@@ -21,12 +21,15 @@ const TRIES: usize = 60;
 /// The errors that the workload causes, beside those that any client may get.
 const EXPECTED: &[&str] = &[
     "NoSuchVersion",
-    // A lock protects the version.
+    // A lock or a snapshot protects the version.
     "AccessDenied",
     // A brief retention has ended before its request arrived.
     "InvalidArgument",
     "InvalidObjectState",
     "RestoreAlreadyInProgress",
+    "QuotaExceeded",
+    // The other site leads.
+    "InvalidBucketState",
 ];
 
 /// A client that reports to the model. An error of its methods says nothing about a version.
@@ -130,6 +133,7 @@ impl<'a> Reader<'a> {
                     key: row.text_of("Key").to_owned(),
                     etag: row.child("ETag").map(|it| it.text.replace('"', "")),
                     class: row.text_of("StorageClass").to_owned(),
+                    modified_ms: parse_ms(row.text_of("LastModified")).unwrap_or(0),
                 })
             }));
         }
@@ -145,7 +149,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads every version of a cluster at rest. A lost one gets one try.
+    /// Reads every version of a cluster at rest.
     pub(super) async fn read_all(&mut self) -> Result<(), String> {
         for version in self.model.versions() {
             let place = (version.bucket, version.key);
@@ -174,8 +178,6 @@ impl<'a> Reader<'a> {
 fn seen(answer: &Answer, id: &str, offset: usize) -> Seen {
     let number = |name| answer.header(name)?.parse().ok();
     let until = answer.header("x-amz-object-lock-retain-until-date");
-    let until = until.and_then(|it| OffsetDateTime::parse(it, &Rfc3339).ok());
-    let until_s = until.and_then(|it| u64::try_from(it.unix_timestamp()).ok());
     Seen {
         write: number(WRITE),
         id: id.to_owned(),
@@ -185,6 +187,12 @@ fn seen(answer: &Answer, id: &str, offset: usize) -> Seen {
         is_encrypted: answer.header("x-amz-server-side-encryption").is_some(),
         tags: number("x-amz-tagging-count").unwrap_or(0),
         is_held: answer.header("x-amz-object-lock-legal-hold") == Some("ON"),
-        retained_until_ms: until_s.unwrap_or(0) * 1_000,
+        retained_until_ms: until.and_then(parse_ms).unwrap_or(0),
     }
+}
+
+/// To the second.
+fn parse_ms(date: &str) -> Option<u64> {
+    let seconds = OffsetDateTime::parse(date, &Rfc3339).ok()?.unix_timestamp();
+    u64::try_from(seconds * 1_000).ok()
 }

@@ -1,10 +1,11 @@
 //! One client, which alone changes its keys. Each new version draws from all features of the seed.
 
-use super::key::{Body, Entry, FOREVER_MS, NULL};
+mod create;
+
+use super::BucketPlan;
+use super::entry::{Entry, FOREVER_MS, NULL};
 use super::model::{BRIEF, Bucket, COLD, KEEP, Place};
-use super::reader::{Reader, WRITE};
-use super::{PART_BYTES_MIN, TIER};
-use crate::clients::body;
+use super::reader::Reader;
 use crate::clients::client::{Answer, Conditional, Request};
 use crate::clients::document::Element;
 use crate::model::digest::md5_base64;
@@ -16,7 +17,6 @@ use crate::whole::part::Run;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use ringfort_types::event::EventKind;
-use std::fmt::Write as _;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -25,9 +25,10 @@ use tokio::time::sleep;
 
 /// Sets the writers' draws apart from the others of a seed.
 const WRITES: u64 = 0x7772_6974_6573;
-/// Inline, in one chunk, and in several.
-const SIZES: [usize; 6] = [100, 700, 1_500, 2_500, 5_000, 9_000];
 const PAUSES_MS: [u64; 4] = [0, 20, 200, 700];
+
+const BATCH: &str = "x-amz-meta-snowball-auto-extract";
+const FORCE: &str = "x-minio-force-delete";
 
 type Headers = Vec<(&'static str, String)>;
 
@@ -48,6 +49,10 @@ impl<'a> Change<'a> {
             headers,
             body,
         }
+    }
+
+    fn has(&self, header: &str) -> bool {
+        self.headers.iter().any(|(name, _)| *name == header)
     }
 
     /// Sends a document about a version, to the subresource `name`.
@@ -103,7 +108,9 @@ impl<'a> Writer<'a> {
             let prefix = self.random.pick(&[KEEP, COLD, BRIEF]);
             self.place = (self.bucket.name, format!("{prefix}{}", self.number));
             self.reader.gateway = self.random.index(self.run.clients.gateways());
+            let working = self.run.model.gate.read().await;
             self.act().await;
+            drop(working);
             operations += 1;
             let pause_ms = self.random.pick(&PAUSES_MS);
             sleep(Duration::from_millis(self.random.between(1, pause_ms + 1))).await;
@@ -115,6 +122,10 @@ impl<'a> Writer<'a> {
         self.run.settings.has(feature)
     }
 
+    fn has_acls(&self) -> bool {
+        self.bucket.is_versioned && BucketPlan::of(self.run).has_acls
+    }
+
     async fn act(&mut self) {
         let (known, is_ambiguous) = self.run.model.with(&self.place, |key| {
             let known: Vec<_> = key.known().cloned().collect();
@@ -123,6 +134,15 @@ impl<'a> Writer<'a> {
         let Some(entry) = known.get(self.random.index(known.len().max(1))) else {
             return self.create(None).await;
         };
+        // One key mostly rests, so that its current version expires while its writer looks on.
+        if self.number == 0
+            && self.place.1.starts_with(BRIEF)
+            && self.has(Feature::Lifecycle)
+            && self.random.chance(980)
+        {
+            self.reader.audit(&self.place).await.ok();
+            return;
+        }
         let id = entry.id.as_deref().unwrap_or(NULL);
         // Without versions, a write in doubt leaves open which object a request would meet.
         let body = entry.body.as_ref().filter(|_| !is_ambiguous);
@@ -131,11 +151,27 @@ impl<'a> Writer<'a> {
             u64::from(self.has(Feature::Tiers)),
         );
         let versions = u64::from(self.bucket.is_versioned);
-        let weights = [6, 1, 1, 2 * versions, 4, 2, 2 * locks, locks, tiers, 1];
+        let (acls, copies) = (
+            u64::from(self.has_acls()),
+            u64::from(self.has(Feature::Copies)),
+        );
+        let weights = [
+            6,
+            1 + 3 * copies,
+            1,
+            2 * versions,
+            4,
+            2,
+            2 * locks,
+            locks,
+            tiers,
+            2 * acls,
+            1,
+        ];
         // Faults make many reads fail, which is no broken promise.
         match (self.random.weighted(&weights), body) {
             (0, _) => self.create(None).await,
-            (1, Some(_)) => self.create(Some(entry)).await,
+            (1, Some(_)) => self.copy(entry).await,
             (2, _) => self.delete().await,
             (3, _) => self.remove(entry, id).await,
             (4, Some(body)) => {
@@ -150,45 +186,12 @@ impl<'a> Writer<'a> {
                 let restore = Change::document(Method::POST, "restore", id, days);
                 self.label(EventKind::RestorePost, id, restore).await;
             }
+            (9, Some(_)) if self.random.chance(500) => self.set_acl(entry, id).await,
+            (9, Some(_)) => self.read_acl(entry, id).await,
             _ => {
                 self.reader.audit(&self.place).await.ok();
             }
         }
-    }
-
-    /// Writes a version: at once, in parts, or as a copy of `source`.
-    async fn create(&mut self, source: Option<&Entry>) {
-        let mut entry = self.new_entry();
-        let mut headers = self.draw_features(&mut entry);
-        let name = format!("{}-{}", self.place.1, entry.write);
-        let size = self.random.pick(&SIZES) + self.random.index(100);
-        let mut body = body::of(&body::id(&name, size)).unwrap_or_default();
-        let (kind, change) = if let Some(source) = source {
-            body = source.body.clone().map_or(body, |it| it.0);
-            headers.extend(self.copy_headers(source));
-            (
-                EventKind::Copy,
-                Change {
-                    headers,
-                    ..Change::new(Method::PUT, &[])
-                },
-            )
-        } else if self.has(Feature::Multipart) && self.random.chance(500) {
-            entry.body = Some(Body(body.clone()));
-            self.upload(entry, headers, body).await;
-            return;
-        } else {
-            (
-                EventKind::Put,
-                Change {
-                    headers,
-                    body: body.clone(),
-                    ..Change::new(Method::PUT, &[])
-                },
-            )
-        };
-        entry.body = Some(Body(body));
-        self.write(kind, change, entry).await;
     }
 
     fn new_entry(&self) -> Entry {
@@ -197,30 +200,6 @@ impl<'a> Writer<'a> {
             sent_ms: self.reader.now_ms(),
             ..Entry::default()
         }
-    }
-
-    fn draw_features(&mut self, entry: &mut Entry) -> Headers {
-        let mut headers = vec![(WRITE, entry.write.to_string())];
-        entry.is_encrypted = super::buckets::is_encrypted_by_default(self.run);
-        if self.has(Feature::Encryption) && self.random.chance(500) {
-            let kind = self.random.pick(&["AES256", "aws:kms"]);
-            headers.push(("x-amz-server-side-encryption", kind.to_owned()));
-            entry.is_encrypted = true;
-        }
-        if self.has(Feature::Tiers) && self.random.chance(300) {
-            headers.push(("x-amz-storage-class", TIER.to_owned()));
-        }
-        if self.bucket.has_locks && self.random.chance(200) {
-            headers.push(("x-amz-object-lock-legal-hold", "ON".to_owned()));
-            entry.hold.set(true, Outcome::Ok);
-        }
-        if self.bucket.has_locks && self.random.chance(200) {
-            let (until_ms, date) = self.draw_retention();
-            headers.push(("x-amz-object-lock-mode", mode(entry).to_owned()));
-            headers.push(("x-amz-object-lock-retain-until-date", date));
-            entry.retained_until_ms = (until_ms, until_ms);
-        }
-        headers
     }
 
     /// The end of a retention: within the run, or after it.
@@ -234,65 +213,11 @@ impl<'a> Writer<'a> {
         (until_s * 1_000, date.expect("a date of this century"))
     }
 
-    fn copy_headers(&self, source: &Entry) -> Headers {
-        let mut path = format!("/{}/{}", self.place.0, self.place.1);
-        if let Some(id) = source.id.as_ref().filter(|it| *it != NULL) {
-            path = format!("{path}?versionId={id}");
-        }
-        vec![
-            ("x-amz-copy-source", path),
-            // A copy that arrives late must not read a later object.
-            (
-                "x-amz-copy-source-if-match",
-                source.etag.clone().unwrap_or_default(),
-            ),
-            ("x-amz-metadata-directive", "REPLACE".to_owned()),
-            ("x-amz-tagging-directive", "REPLACE".to_owned()),
-        ]
-    }
-
-    /// Gives up at the first failure, and leaves the upload to a lifecycle rule or to the closing.
-    async fn upload(&mut self, entry: Entry, headers: Headers, mut rest: Bytes) -> Option<()> {
-        let begin = Change {
-            headers,
-            ..Change::new(Method::POST, &[("uploads", "")])
-        };
-        let begun = Element::parse(&self.send(None, begin).await.1?.body).ok()?;
-        let upload = ("uploadId", begun.child("UploadId")?.text.as_str());
-        let (mut parts, mut count) = (String::new(), 0);
-        while !rest.is_empty() {
-            count += 1;
-            let size = PART_BYTES_MIN + self.random.index(6_000);
-            let (number, body) = (format!("{count}"), rest.split_to(size.min(rest.len())));
-            let part = Change {
-                body,
-                ..Change::new(Method::PUT, &[("partNumber", &number), upload])
-            };
-            let answer = self.send(None, part).await.1?;
-            let etag = answer.header("etag")?;
-            write!(
-                parts,
-                "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
-            )
-            .ok()?;
-        }
-        let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>").into();
-        let complete = Change {
-            body,
-            ..Change::new(Method::POST, &[upload])
-        };
-        let outcome = self
-            .write(EventKind::CompleteMultipartUpload, complete, entry)
-            .await;
-        self.run
-            .model
-            .note(Feature::Multipart, outcome == Outcome::Ok);
-        Some(())
-    }
-
     /// Sends the request that makes a version or a marker.
     async fn write(&mut self, kind: EventKind, change: Change<'_>, mut entry: Entry) -> Outcome {
+        let is_batch = change.has(BATCH);
         let (outcome, answer) = self.send(Some(kind), change).await;
+        entry.decided_ms = (outcome != Outcome::Unknown).then(|| self.reader.now_ms());
         if let Some(answer) = answer.filter(|_| outcome == Outcome::Ok) {
             let id = answer.header("x-amz-version-id");
             entry.id = id
@@ -300,7 +225,11 @@ impl<'a> Writer<'a> {
                 .map(str::to_owned);
             let document = Element::parse(&answer.body).unwrap_or_default();
             let etag = document.child("ETag").map(|it| it.text.as_str());
-            entry.etag = etag.or(answer.header("etag")).map(|it| it.replace('"', ""));
+            // A batch is answered with the ETag of its archive.
+            entry.etag = etag
+                .or(answer.header("etag"))
+                .filter(|_| !is_batch)
+                .map(|it| it.replace('"', ""));
             self.run
                 .model
                 .note(Feature::Versions, self.bucket.is_versioned);
@@ -313,8 +242,13 @@ impl<'a> Writer<'a> {
     }
 
     async fn delete(&mut self) {
-        let delete = Change::new(Method::DELETE, &[]);
-        if self.bucket.is_versioned {
+        let mut delete = Change::new(Method::DELETE, &[]);
+        let is_protected =
+            self.bucket.has_locks || self.bucket.is_versioned && self.has(Feature::Snapshots);
+        if self.random.chance(150) && !is_protected {
+            delete.headers.push((FORCE, "true".to_owned()));
+        }
+        if self.bucket.is_versioned && !delete.has(FORCE) {
             self.write(EventKind::DeleteMarkerCreated, delete, self.new_entry())
                 .await;
         } else {
@@ -354,6 +288,28 @@ impl<'a> Writer<'a> {
         self.run.model.with(&self.place, |key| {
             key.entries[entry.write].hold.set(is_on, outcome)
         });
+    }
+
+    async fn set_acl(&mut self, entry: &Entry, id: &str) {
+        let (is_public, acl) = self
+            .random
+            .pick(&[(true, "public-read"), (false, "private")]);
+        let mut change = Change::new(Method::PUT, &[("acl", ""), ("versionId", id)]);
+        change.headers.push(("x-amz-acl", acl.to_owned()));
+        let outcome = self.label(EventKind::AclPut, id, change).await;
+        self.run.model.with(&self.place, |key| {
+            key.entries[entry.write].is_public.set(is_public, outcome)
+        });
+    }
+
+    async fn read_acl(&mut self, entry: &Entry, id: &str) {
+        let read = Change::new(Method::GET, &[("acl", ""), ("versionId", id)]);
+        if let (Outcome::Ok, Some(answer)) = self.send(None, read).await {
+            let is_public = String::from_utf8_lossy(&answer.body).contains("AllUsers");
+            self.run
+                .model
+                .judge(&self.place, |key| key.seen_acl(entry.write, is_public));
+        }
     }
 
     /// It may try to shorten the retention. If that succeeds, the next read shows it.
@@ -398,11 +354,20 @@ impl<'a> Writer<'a> {
             path: &path,
             query: &change.query,
             headers: &headers,
-            body: change.body,
+            body: change.body.clone(),
         };
         let exchange = self.reader.client.ask(self.reader.gateway, request).await;
-        let (returned, outcome) = exchange.outcome(Conditional::No);
+        let (returned, mut outcome) = exchange.outcome(Conditional::No);
         let answer = exchange.answer.ok();
+        if let Some(error) = answer.as_ref().filter(|it| !it.status().is_success()) {
+            self.run
+                .model
+                .note(Feature::Quotas, error.code() == "QuotaExceeded");
+            // A forced deletion that fails halfway is not undone.
+            if change.has(FORCE) {
+                outcome = Outcome::Unknown;
+            }
+        }
         let header = |name| Some(answer.as_ref()?.header(name)?.to_owned());
         self.run
             .cluster
@@ -419,13 +384,17 @@ impl<'a> Writer<'a> {
                 )
             });
         if let Some(kind) = kind {
-            use EventKind::{Delete, LegalHoldPut, RestorePost, RetentionPut};
+            use EventKind::{AclPut, Delete, LegalHoldPut, RestorePost, RetentionPut};
             let sent = Sent {
                 key: self.place.1.clone(),
                 kind,
                 etag: None,
                 // These succeed also if all is as they ask already.
-                is_change: !matches!(kind, Delete | LegalHoldPut | RetentionPut | RestorePost),
+                is_change: !matches!(
+                    kind,
+                    AclPut | Delete | LegalHoldPut | RetentionPut | RestorePost
+                ),
+                is_bulk: change.has(FORCE),
                 called: exchange.called,
                 returned,
                 returned_ms: self.reader.now_ms(),

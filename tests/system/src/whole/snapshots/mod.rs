@@ -1,38 +1,37 @@
-//! Snapshots that are taken and deleted under faults, of the model's main bucket and of one with chains of writes.
+//! Snapshots of the main bucket, which an operator and a schedule take and delete under faults.
 //!
-//! - `writer`: the chains; `chain`: what a snapshot may show of one;
-//! - `operator`: takes, inspects and deletes snapshots; `reader`: looks at them through S3.
+//! - `writer`: chains of writes, beside the model's keys; `chain`: what a snapshot may show of one;
+//! - `operator`: takes, inspects and deletes snapshots; `rewind`: restores one; `reader`: looks at them through S3.
 //!
 //! The check ends by deleting all snapshots, so the later checks see that rules resume and that all space returns.
 
 mod chain;
 mod operator;
 mod reader;
+mod rewind;
 mod writer;
 
 use super::admin::Admins;
 use super::feature::Feature;
-use super::objects::{self, MAIN};
+use super::objects::{self, BucketPlan, MAIN};
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use crate::whole::promise::Promise;
-use bytes::Bytes;
 use chain::{Link, check_cut};
 use futures_util::future::join_all;
 use operator::{Operator, Records, Snapshot};
 use parking_lot::Mutex;
-use reader::Reader;
-use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, PostBucketRewind};
+use reader::{Reader, differences};
 use ringfort_admin_api::clone::{CloneState, GetClone, PostClone, StartClone};
-use ringfort_admin_api::snapshot::{DeleteSnapshot, DeleteSnapshotHold, GetSnapshots};
-use std::collections::BTreeMap;
+use ringfort_admin_api::snapshot::{
+    DeleteSnapshot, DeleteSnapshotHold, DeleteSnapshotSchedule, GetSnapshots, PutSnapshotSchedule,
+    SnapshotInfo,
+};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use writer::Writer;
 
-/// The bucket of the chains.
-const BUCKET: &str = "chains";
 const CLONE: &str = "cloned";
 const WRITERS: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -46,31 +45,15 @@ pub(super) struct Snapshots {
 }
 
 impl Part for Snapshots {
-    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
-        const RULES: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>brief/</Prefix></Filter>\
-            <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>\
-            <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration></Rule></LifecycleConfiguration>";
-        Box::pin(async move {
-            let bucket = objects::Bucket {
-                name: BUCKET,
-                is_versioned: true,
-                has_locks: false,
-            };
-            objects::create(run, bucket).await?;
-            if run.settings.has(Feature::Lifecycle) {
-                objects::configure(run, BUCKET, "lifecycle", Some(RULES)).await?;
-            }
-            Ok(())
-        })
-    }
-
     fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
         Box::pin(async move {
-            let writers = join_all((0..WRITERS).map(|number| Writer::new(run, number).run(&stop)));
+            let writers =
+                join_all((0..WRITERS).map(|number| Writer::new(run, number).run(run, &stop)));
             let mut operator = Operator::new(run, Records::default());
-            let (chains, ()) = tokio::join!(writers, operator.run(&stop));
+            let (scheduled, chains, ()) =
+                tokio::join!(set_schedule(run), writers, operator.run(&stop));
             *self.done.lock() = (chains, operator.records);
-            Ok(())
+            scheduled
         })
     }
 
@@ -81,28 +64,47 @@ impl Part for Snapshots {
             let inspected = operator.inspect_all().await;
             report.check(Promise::SnapshotStays, inspected);
             let (records, admins) = (operator.records, Admins::of(run.cluster));
-            report.check(Promise::SnapshotConsistent, check_cuts(&chains, &records));
+            if !records.cuts.is_empty() {
+                report.check(Promise::SnapshotConsistent, check_cuts(&chains, &records));
+            }
             for (promise, why) in records.broken {
                 report.check(promise, Err(why));
             }
-            let mut finals = records.snapshots.iter().filter(|it| it.contents.is_some());
-            if let Some(snapshot) = finals.clone().next_back() {
-                let cloned = check_clone(run, &admins, snapshot).await;
-                report.check(Promise::CloneMatches, cloned);
+            if let Some(snapshot) = records.snapshots.iter().rfind(|it| it.contents.is_some()) {
+                report.check(
+                    Promise::CloneMatches,
+                    check_clone(run, &admins, snapshot).await,
+                );
+                report.check(Promise::RewindMatches, rewind::check(run, &admins).await);
                 report.features.insert(Feature::Snapshots);
-            }
-            if let Some(snapshot) = finals.find(|it| it.bucket == BUCKET) {
-                let rewound = check_rewind(run, &admins, snapshot).await;
-                report.check(Promise::RewindMatches, rewound);
             }
             report.operations += chains.iter().map(|it| it.len() as u64).sum::<u64>();
             report.asked.insert("snapshot".to_owned(), records.taken);
-            for bucket in [BUCKET, MAIN] {
-                insist(async || delete_all(&admins, bucket).await).await?;
+            insist(async || delete_all(&admins, false).await).await?;
+            if BucketPlan::of(run).schedule.is_some() {
+                objects::check_lone_markers(run, report).await;
+                admins
+                    .insist(|| DeleteSnapshotSchedule {
+                        name: MAIN.to_owned(),
+                    })
+                    .await?;
+                insist(async || delete_all(&admins, true).await).await?;
             }
             Ok(())
         })
     }
+}
+
+async fn set_schedule(run: Run<'_>) -> Result<(), String> {
+    if let Some(body) = BucketPlan::of(run).schedule {
+        Admins::of(run.cluster)
+            .insist(|| PutSnapshotSchedule {
+                name: MAIN.to_owned(),
+                body,
+            })
+            .await?;
+    }
+    Ok(())
 }
 
 fn check_cuts(chains: &[Vec<Link>], records: &Records) -> Result<(), String> {
@@ -120,7 +122,7 @@ fn check_cuts(chains: &[Vec<Link>], records: &Records) -> Result<(), String> {
 
 async fn check_clone(run: Run<'_>, admins: &Admins, snapshot: &Snapshot) -> Result<(), String> {
     let body = StartClone {
-        source: snapshot.bucket.to_owned(),
+        source: MAIN.to_owned(),
         snapshot: snapshot.name.clone(),
         bucket: CLONE.to_owned(),
         prefix: String::new(),
@@ -141,61 +143,27 @@ async fn check_clone(run: Run<'_>, admins: &Admins, snapshot: &Snapshot) -> Resu
             .ok_or_else(|| format!("{info:?}"))
     })
     .await?;
-    check_equal(run, CLONE, snapshot).await
-}
-
-async fn check_rewind(run: Run<'_>, admins: &Admins, snapshot: &Snapshot) -> Result<(), String> {
-    let mut request = BucketRestoreRequest {
-        bucket: BUCKET.to_owned(),
-        snapshot: Some(snapshot.name.clone()),
-        ..BucketRestoreRequest::default()
-    };
-    loop {
-        let page = insist(async || {
-            let page = admins
-                .call(PostBucketRewind {
-                    body: request.clone(),
-                })
-                .await?;
-            match page.failures.is_empty() {
-                true => Ok(page),
-                false => Err(format!("{:?}", page.failures)),
-            }
-        });
-        let next = page.await?.next;
-        if next.is_none() {
-            return check_equal(run, BUCKET, snapshot).await;
-        }
-        request.after = next;
-    }
-}
-
-/// Compares the keys and bodies of a bucket with those of a snapshot.
-async fn check_equal(run: Run<'_>, bucket: &str, snapshot: &Snapshot) -> Result<(), String> {
     let mut reader = Reader::new(run);
-    let found = insist(async || bodies(&mut reader, bucket).await).await?;
-    let wanted = insist(async || bodies(&mut reader, &snapshot.alias).await).await?;
-    let mut keys = found.keys().chain(wanted.keys());
-    match keys.find(|key| found.get(*key) != wanted.get(*key)) {
-        Some(key) => Err(format!("{bucket} and {} differ in {key}", snapshot.alias)),
+    let found = insist(async || reader.objects(CLONE, "").await).await?;
+    let wanted = insist(async || reader.objects(&snapshot.alias, "").await).await?;
+    match differences(&found, &wanted).first() {
+        Some(key) => Err(format!("the clone and {} differ in {key}", snapshot.alias)),
         None => Ok(()),
     }
 }
 
-async fn bodies(reader: &mut Reader, bucket: &str) -> Result<BTreeMap<String, Bytes>, String> {
-    let mut bodies = BTreeMap::new();
-    for key in reader.contents(bucket).await?.into_keys() {
-        let read = reader.get(bucket, &key).await?;
-        bodies.extend(read.map(|(_, body)| (key, body)));
-    }
-    Ok(bodies)
+async fn list(admins: &Admins) -> Result<Vec<SnapshotInfo>, String> {
+    let name = MAIN.to_owned();
+    Ok(admins.call(GetSnapshots { name }).await?.snapshots)
 }
 
-/// Also deletes those whose requests had no answer, and releases the hold that a recovery has left.
-async fn delete_all(admins: &Admins, bucket: &str) -> Result<(), String> {
-    let name = || bucket.to_owned();
-    let list = admins.call(GetSnapshots { name: name() }).await?;
-    for info in list.snapshots {
+/// Deletes the schedule's snapshots or the operator's, and releases the hold that a recovery has left.
+async fn delete_all(admins: &Admins, is_scheduled: bool) -> Result<(), String> {
+    let (name, listed) = (|| MAIN.to_owned(), list(admins).await?);
+    for info in listed
+        .into_iter()
+        .filter(|it| it.is_scheduled == is_scheduled)
+    {
         let (name, snapshot) = (name(), info.name);
         admins.call(DeleteSnapshot { name, snapshot }).await?;
     }

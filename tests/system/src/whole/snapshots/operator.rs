@@ -1,12 +1,14 @@
-//! Takes, inspects and deletes snapshots through the admin API.
+//! Takes, inspects, restores and deletes snapshots through the admin API.
 
 use super::chain::Taken;
-use super::reader::{Contents, Reader, children_of};
-use super::{BUCKET, insist};
+use super::insist;
+use super::reader::{Contents, Object, Reader, children_of};
+use super::rewind::Rewind;
+use super::writer::UNDONE;
 use crate::clients::body;
 use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
-use crate::whole::objects::MAIN;
+use crate::whole::objects::{BRIEF, COLD, KEEP, MAIN, THINNED};
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use ringfort_admin_api::snapshot::{CreateSnapshot, DeleteSnapshot, GetSnapshots, PostSnapshot};
@@ -20,7 +22,6 @@ const OPERATOR: u64 = 0x736e_6170;
 
 /// A snapshot that was acknowledged, and whose deletion nobody has asked for.
 pub(super) struct Snapshot {
-    pub(super) bucket: &'static str,
     pub(super) name: String,
     pub(super) alias: String,
     taken: Taken,
@@ -32,7 +33,7 @@ pub(super) struct Snapshot {
 #[derive(Default)]
 pub(super) struct Records {
     pub(super) snapshots: Vec<Snapshot>,
-    /// Every listing of a snapshot of the chains, final or not.
+    /// Every listing of a snapshot, final or not.
     pub(super) cuts: Vec<(Taken, Contents)>,
     /// The first breach of each promise.
     pub(super) broken: BTreeMap<Promise, String>,
@@ -65,9 +66,10 @@ impl<'a> Operator<'a> {
         while !*stop.borrow() {
             let count = self.records.snapshots.len();
             let at = self.random.index(count.max(1));
-            match self.random.weighted(&[4, 4, 2]) {
+            match self.random.weighted(&[3, 4, 2, 1]) {
                 1 if count > 0 => drop(self.inspect(at, 2).await),
                 2 if count > 0 => self.delete(at).await,
+                3 if count > 0 => drop(self.rewind(at).await),
                 _ => self.take().await,
             }
             sleep(Duration::from_millis(self.random.between(1, 400))).await;
@@ -75,18 +77,16 @@ impl<'a> Operator<'a> {
     }
 
     async fn take(&mut self) {
-        let bucket = self.random.pick(&[BUCKET, BUCKET, MAIN]);
         let new_name = format!("s{:x}", self.random.bits());
         let name = self.records.freed.pop().unwrap_or(new_name);
         let request = PostSnapshot {
-            name: bucket.to_owned(),
+            name: MAIN.to_owned(),
             body: CreateSnapshot { name: Some(name) },
         };
         let asked = self.run.clients.stamp();
         if let Ok(info) = self.admins.call(request).await {
             self.records.taken += 1;
             self.records.snapshots.push(Snapshot {
-                bucket,
                 name: info.name,
                 alias: info.alias,
                 taken: (asked, self.run.clients.stamp()),
@@ -96,14 +96,39 @@ impl<'a> Operator<'a> {
     }
 
     async fn delete(&mut self, at: usize) {
-        let Snapshot { bucket, name, .. } = self.records.snapshots.remove(at);
+        let Snapshot { name, .. } = self.records.snapshots.remove(at);
         let request = DeleteSnapshot {
-            name: bucket.to_owned(),
+            name: MAIN.to_owned(),
             snapshot: name.clone(),
         };
         if self.admins.call(request).await.is_ok() {
             self.records.freed.push(name);
         }
+    }
+
+    /// Rewinds some of the model's keys while their writers go on. The model judges what that adds.
+    async fn rewind(&mut self, at: usize) -> Result<(), String> {
+        if !self.inspect(at, 0).await? {
+            return Ok(());
+        }
+        let (snapshot, prefix) = (
+            &self.records.snapshots[at],
+            self.random.pick(&[KEEP, COLD, BRIEF]),
+        );
+        let wanted = self.reader.objects(&snapshot.alias, prefix).await?;
+        let _working = self.run.model.gate.read().await;
+        let mut rewind = Rewind::new(self.run, &snapshot.name, prefix, wanted);
+        if let Err(why) = rewind
+            .pass(&self.admins, Duration::ZERO)
+            .await?
+            .check_room()
+        {
+            self.records
+                .broken
+                .entry(Promise::RewindMatches)
+                .or_insert(why);
+        }
+        Ok(())
     }
 
     /// Waits until every snapshot is final, and reads all of it.
@@ -128,7 +153,7 @@ impl<'a> Operator<'a> {
             ..
         } = &mut self.records;
         let snapshot = &mut snapshots[at];
-        let name = snapshot.bucket.to_owned();
+        let name = MAIN.to_owned();
         let listed = self.admins.call(GetSnapshots { name }).await?.snapshots;
         let info = listed.iter().find(|it| it.name == snapshot.name);
         let Some(info) = info.filter(|it| it.is_final || snapshot.contents.is_none()) else {
@@ -137,9 +162,7 @@ impl<'a> Operator<'a> {
             return Ok(true);
         };
         let contents = self.reader.contents(&snapshot.alias).await?;
-        if snapshot.bucket == BUCKET {
-            cuts.push((snapshot.taken, contents.clone()));
-        }
+        cuts.push((snapshot.taken, contents.clone()));
         if !info.is_final {
             return Ok(false);
         }
@@ -148,11 +171,8 @@ impl<'a> Operator<'a> {
             let why = format!("{} showed {first:?}, and now {contents:?}", snapshot.alias);
             broken.entry(Promise::SnapshotStays).or_insert(why);
         }
-        let (bucket, alias) = (snapshot.bucket, snapshot.alias.clone());
-        if let Some(why) = self
-            .disagreement((bucket, &alias), &contents, reads)
-            .await?
-        {
+        let alias = snapshot.alias.clone();
+        if let Some(why) = self.disagreement(&alias, &contents, reads).await? {
             let why = format!("{alias}: {why}, but it lists {contents:?}");
             self.records
                 .broken
@@ -165,26 +185,29 @@ impl<'a> Operator<'a> {
     /// Compares a listing of folders, and reads of keys that the snapshot or the bucket has, with its contents.
     async fn disagreement(
         &mut self,
-        (bucket, alias): (&str, &str),
+        alias: &str,
         contents: &Contents,
         reads: usize,
     ) -> Result<Option<String>, String> {
-        let prefix = self.random.pick(&["", "brief/", "undone/"]);
+        let prefix = self.random.pick(&["", BRIEF, THINNED, UNDONE]);
         let children = self.reader.children(alias, prefix).await?;
         if children != children_of(contents, prefix) {
             return Ok(Some(format!("{prefix:?} has {children:?}")));
         }
-        let mut keys = self.reader.contents(bucket).await?;
+        let mut keys = self.reader.contents(MAIN).await?;
         keys.extend(contents.clone());
         let mut keys: Vec<_> = keys.into_keys().collect();
         for _ in 0..reads.min(keys.len()) {
             let key = keys.swap_remove(self.random.index(keys.len()));
             let read = self.reader.get(alias, &key).await?;
-            let (listed, id) = (contents.get(&key), read.as_ref().map(|(id, _)| id));
+            let (listed, id) = (contents.get(&key), read.as_ref().map(|it| &it.id));
             if id != listed.map(|(id, _)| id) {
                 return Ok(Some(format!("{key} reads as {id:?}")));
             }
-            if let Some((id, bytes)) = read {
+            if let Some(Object {
+                id, body: bytes, ..
+            }) = read
+            {
                 let versions = self.run.model.versions();
                 let modelled = versions.iter().find(|it| it.key == key && it.id == id);
                 let is_intact = match modelled {

@@ -3,6 +3,7 @@
 use super::PATIENCE;
 use crate::clients::client::{Client, Request};
 use crate::clients::document::Element;
+use crate::whole::objects::{TIER, WRITE};
 use crate::whole::part::Run;
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -10,6 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The id and the ETag of each key's current object.
 pub(super) type Contents = BTreeMap<String, (String, String)>;
+
+/// What a GET shows.
+pub(super) struct Object {
+    pub(super) id: String,
+    pub(super) body: Bytes,
+    /// Its number in the model, from its metadata.
+    pub(super) write: Option<usize>,
+    pub(super) is_archived: bool,
+}
+
+/// By key.
+pub(super) type Objects = BTreeMap<String, Object>;
 
 pub(super) struct Reader {
     client: Client,
@@ -19,7 +32,8 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(run: Run<'_>) -> Self {
         Self {
-            client: Client::new(run.clients, PATIENCE),
+            // A schedule can delete a snapshot at any time.
+            client: Client::new(run.clients, PATIENCE).expecting(&["NoSuchBucket"]),
             gateway: 0,
         }
     }
@@ -65,12 +79,23 @@ impl Reader {
         Ok(names)
     }
 
-    /// A key's version id and body; `None` if it has no object.
-    pub(super) async fn get(
-        &mut self,
-        bucket: &str,
-        key: &str,
-    ) -> Result<Option<(String, Bytes)>, String> {
+    /// Reads the current objects under a prefix.
+    pub(super) async fn objects(&mut self, bucket: &str, prefix: &str) -> Result<Objects, String> {
+        let mut objects = Objects::new();
+        for key in self
+            .contents(bucket)
+            .await?
+            .into_keys()
+            .filter(|it| it.starts_with(prefix))
+        {
+            let read = self.get(bucket, &key).await?;
+            objects.extend(read.map(|it| (key, it)));
+        }
+        Ok(objects)
+    }
+
+    /// `None` if the key has no object.
+    pub(super) async fn get(&mut self, bucket: &str, key: &str) -> Result<Option<Object>, String> {
         let path = format!("/{bucket}/{key}");
         let exchange = self
             .client
@@ -78,8 +103,13 @@ impl Reader {
         let answer = exchange.await.answer.map_err(|why| why.to_string())?;
         let id = answer.header("x-amz-version-id").unwrap_or_default();
         match answer.status() {
-            StatusCode::OK => Ok(Some((id.to_owned(), answer.body.clone()))),
-            StatusCode::NOT_FOUND => Ok(None),
+            StatusCode::OK => Ok(Some(Object {
+                id: id.to_owned(),
+                body: answer.body.clone(),
+                write: answer.header(WRITE).and_then(|it| it.parse().ok()),
+                is_archived: answer.header("x-amz-storage-class") == Some(TIER),
+            })),
+            StatusCode::NOT_FOUND if answer.code() == "NoSuchKey" => Ok(None),
             status => Err(format!("GET {path}: {status} {}", answer.code())),
         }
     }
@@ -121,4 +151,13 @@ pub(super) fn children_of(contents: &Contents, prefix: &str) -> Vec<String> {
     });
     let children: BTreeSet<_> = children.collect();
     children.into_iter().collect()
+}
+
+/// The keys whose objects differ in their bytes or metadata, or that only one side has.
+pub(super) fn differences<'a>(one: &'a Objects, other: &'a Objects) -> BTreeSet<&'a String> {
+    let differs = |key: &&String| {
+        let [one, other] = [one, other].map(|it| it.get(*key).map(|it| (&it.body, it.write)));
+        one != other
+    };
+    one.keys().chain(other.keys()).filter(differs).collect()
 }

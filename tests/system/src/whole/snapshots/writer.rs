@@ -1,11 +1,12 @@
 //! A client that writes one chain across gateways, and tries to remove versions for good.
 
+use super::PATIENCE;
 use super::chain::Link;
-use super::{BUCKET, PATIENCE};
 use crate::clients::body;
 use crate::clients::client::{Client, Conditional, Request};
 use crate::random::{Random, mix};
 use crate::recorded::line::Outcome;
+use crate::whole::objects::{MAIN, THINNED};
 use crate::whole::part::Run;
 use bytes::Bytes;
 use http::Method;
@@ -15,10 +16,8 @@ use tokio::time::sleep;
 
 /// Sets the draws apart from the others of a seed.
 const CHAINS: u64 = 0x63_6861_696e;
-/// Under these, the writer removes the newest version, so it must know all others.
-const UNDONE: &str = "undone/";
-/// Under these, the writer and the lifecycle rules remove older versions.
-const THINNED: &str = "brief/";
+/// Under these, the writer removes the newest version, so it must know all others. Under [`THINNED`], it removes older ones.
+pub(super) const UNDONE: &str = "undone/";
 
 /// One of the writer's keys. After a request without a definite answer, a new key takes its place.
 struct Slot {
@@ -37,28 +36,34 @@ pub(super) struct Writer {
 
 /// Whether a key belongs to the writer with this number.
 pub(super) fn is_of(key: &str, number: usize) -> bool {
-    key.ends_with(&format!("-{number}"))
+    [UNDONE, THINNED].iter().any(|it| key.starts_with(it)) && key.ends_with(&format!("-{number}"))
 }
 
 impl Writer {
     pub(super) fn new(run: Run<'_>, number: usize) -> Self {
         Self {
             number,
-            client: Client::new(run.clients, PATIENCE).expecting(&["AccessDenied"]),
+            client: Client::new(run.clients, PATIENCE).expecting(&[
+                "AccessDenied",
+                "InvalidBucketState",
+                "QuotaExceeded",
+            ]),
             random: Random::new(mix(mix(run.cluster.world.seed ^ CHAINS) ^ number as u64)),
             chain: Vec::new(),
         }
     }
 
     /// Works until it is stopped, and returns its chain.
-    pub(super) async fn run(mut self, stop: &watch::Receiver<bool>) -> Vec<Link> {
+    pub(super) async fn run(mut self, run: Run<'_>, stop: &watch::Receiver<bool>) -> Vec<Link> {
         let mut slots = [UNDONE, THINNED, THINNED].map(|folder| self.new_slot(folder));
         while !*stop.borrow() {
             let slot = &mut slots[self.random.index(3)];
+            let working = run.model.gate.read().await;
             // Keys and folders also appear after a snapshot was taken.
             if !self.change(slot).await || self.random.chance(40) {
                 *slot = self.new_slot(slot.folder);
             }
+            drop(working);
             let pause_ms = self.random.pick(&[1, 30, 300]);
             sleep(Duration::from_millis(self.random.between(0, pause_ms))).await;
         }
@@ -76,8 +81,8 @@ impl Writer {
 
     /// Returns whether the key's state is still known.
     async fn change(&mut self, slot: &mut Slot) -> bool {
-        let path = format!("/{BUCKET}/{}", slot.name);
-        let (action, count) = (self.random.weighted(&[5, 1, 3]), slot.versions.len());
+        let path = format!("/{MAIN}/{}", slot.name);
+        let (action, count) = (self.random.weighted(&[5, 2, 3]), slot.versions.len());
         let removed = match (action, slot.folder) {
             (2, UNDONE) => count.checked_sub(1),
             (2, _) if count > 1 => Some(self.random.index(count - 1)),

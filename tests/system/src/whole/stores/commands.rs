@@ -92,7 +92,7 @@ pub(super) fn remote(name: &str, host: &str) -> PutRemote {
 
 impl Admins {
     /// Calls one gateway after the other, until one succeeds.
-    pub(super) async fn insist<E: Endpoint<Response: DeserializeOwned>>(
+    pub(in crate::whole) async fn insist<E: Endpoint<Response: DeserializeOwned>>(
         &self,
         request: impl Fn() -> E,
     ) -> Result<E::Response, String> {
