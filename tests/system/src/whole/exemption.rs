@@ -71,10 +71,9 @@ exemptions! {
 
     // Other stores
     LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";
-    LostHistoryNotRefilled: ReplicaComplete, Design, "a store that is no Ringfort cannot take a lost version below a newer one";
+    LostHistoryNotRefilled: ReplicaComplete, Design, "only a Ringfort, from feature level 4 on, takes a lost version below a newer one";
     ExpiryStaysLocal: ReplicaComplete, Design, "what lifecycle rules remove stays at the destination";
     RecoveryLosesDeletions: ReplicaComplete, Design, "a recovery can lose the events of deletions";
-    OrderByWrongClocks: ForeignStays, Design, "dates order concurrent writes, and a clock that was far ahead has left wrong ones";
     RecoveryStrandsBodies: TierMatches, Design, "a body from before a recovery stays, because it may be a lost version's last copy";
     TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 

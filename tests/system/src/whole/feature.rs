@@ -89,7 +89,7 @@ impl Feature {
     pub fn level(self) -> Level {
         Level(match self {
             Self::Multipart | Self::FullDisks | Self::Copies => 0,
-            Self::Versions | Self::Locks | Self::Lifecycle => 1,
+            Self::Versions | Self::Locks | Self::Lifecycle | Self::Quotas => 1,
             Self::Codes
             | Self::Encryption
             | Self::Tiers

@@ -6,9 +6,7 @@ use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;
-use crate::whole::objects::{
-    BRIEF, BucketPlan, COLD, KEEP, MAIN, THINNED, loosen_quota, tighten_quota,
-};
+use crate::whole::objects::{BRIEF, BucketPlan, COLD, MAIN, THINNED, loosen_quota, tighten_quota};
 use crate::whole::part::Run;
 use ringfort_admin_api::bucket_restore::{
     BucketRestorePage, BucketRestoreRequest, KeyChange, PostBucketRewind, UnrestoredKey,
@@ -153,13 +151,7 @@ impl<'a> Rewind<'a> {
 /// Rewinds a bucket at rest: perhaps to the schedule's oldest snapshot, and then to the operator's oldest.
 pub(super) async fn check(run: Run<'_>, admins: &Admins) -> Result<(), String> {
     let mut random = Random::new(mix(run.cluster.world.seed ^ REWINDS));
-    let folder = random.pick(&[KEEP, COLD, THINNED]);
-    // The clients of two sites expect nobody else to change their keys.
-    let prefix = if random.chance(200) || run.settings.has(Feature::TwoSites) {
-        folder
-    } else {
-        ""
-    };
+    let prefix = random.pick(&["", "", "", "", COLD, THINNED]);
     let pause = Duration::from_millis(random.pick(&[0, 300, 1_000]));
     if BucketPlan::of(run).schedule.is_some() {
         let mut rewind = insist(async || to_oldest(run, admins, prefix, true).await).await?;

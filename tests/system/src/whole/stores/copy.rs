@@ -1,6 +1,8 @@
 //! What a destination must hold, by the reference's table "What arrives". Pure.
 
 use super::contents::{Contents, Entry, Object};
+use crate::whole::exemption::Exemption;
+use std::collections::BTreeSet;
 
 /// What a link promises.
 #[derive(Clone, Copy, Debug)]
@@ -11,19 +13,32 @@ pub(super) struct CopyTerms {
     pub(super) is_exact: bool,
     pub(super) sends_markers: bool,
     /// Whether a version that is gone here must be gone there.
-    pub(super) leaves_nothing: bool,
-    /// Otherwise the destination has lost versions that are not sent again, and only the current ones are owed.
-    pub(super) has_history: bool,
+    pub(super) sends_deletions: bool,
+}
+
+/// What has befallen a key that can excuse a difference.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Circumstances {
+    /// The destination has lost versions that it cannot take again.
+    pub(super) has_gap: bool,
+    /// A late request may have brought back earlier labels.
+    pub(super) has_late_write: bool,
+    /// Why versions may have gone here without word to the destination.
+    pub(super) silent_removal: Option<Exemption>,
 }
 
 impl CopyTerms {
     /// Checks every key of the bucket here, and that the destination has no key that the rule leaves out. `now` is a date.
-    pub(super) fn check(self, here: &Contents, there: &Contents, now: &str) -> Result<(), String> {
-        let keys = here.keys().chain(there.keys());
-        for key in keys {
+    pub(super) fn check(
+        self,
+        [here, there]: [&Contents; 2],
+        now: &str,
+        circumstances: impl Fn(&str) -> Circumstances,
+    ) -> Result<(), String> {
+        for key in here.keys().chain(there.keys()).collect::<BTreeSet<_>>() {
             let [here, there] = [here, there].map(|it| it.get(key).map_or(&[][..], Vec::as_slice));
             let checked = match key.starts_with(self.prefix) {
-                true => self.check_key(here, there, now),
+                true => self.check_key([here, there], now, circumstances(key)),
                 false if there.is_empty() => Ok(()),
                 false => Err("was sent, although the rule leaves it out"),
             };
@@ -32,29 +47,47 @@ impl CopyTerms {
         Ok(())
     }
 
-    fn check_key(self, here: &[Entry], there: &[Entry], now: &str) -> Result<(), &'static str> {
+    fn check_key(
+        self,
+        [here, there]: [&[Entry]; 2],
+        now: &str,
+        circumstances: Circumstances,
+    ) -> Result<(), &'static str> {
+        let is_copy_of = |copy: &Object, original: &Object| {
+            (&copy.digest, &copy.metadata) == (&original.digest, &original.metadata)
+                && (has_labels_of(copy, original, now)
+                    || circumstances.has_late_write && Exemption::LateWriteAtPlainStore.excuses())
+        };
         let is_copy = |copy: &Entry, original: &Entry| {
             let is_named = (&copy.id, &copy.modified) == (&original.id, &original.modified);
             let is_same = match (&copy.object, &original.object) {
-                (Some(copy), Some(original)) => is_copy_of(copy, original, now),
+                (Some(copy), Some(original)) => is_copy_of(copy, original),
                 (copy, original) => copy.is_none() && original.is_none(),
             };
             is_same && (is_named || !self.is_exact)
         };
         // Another store gets a marker only where it hides an object.
         let is_sent = |it: &&Entry| it.object.is_some() || (self.sends_markers && self.is_exact);
-        let owed = match self.has_history {
-            true => here,
-            false => &here[here.len().saturating_sub(1)..],
-        };
         // Another store may have a version twice, and any store may have some that are gone here.
-        let mut copies = there.iter();
-        let is_found = |original| copies.any(|copy| is_copy(copy, original));
-        if !owed.iter().filter(is_sent).all(is_found) {
+        let has_all = |owed: &[Entry]| {
+            let mut copies = there.iter();
+            owed.iter()
+                .filter(is_sent)
+                .all(|original| copies.any(|copy| is_copy(copy, original)))
+        };
+        let current = &here[here.len().saturating_sub(1)..];
+        let is_complete = has_all(here)
+            || circumstances.has_gap
+                && has_all(current)
+                && Exemption::LostHistoryNotRefilled.excuses();
+        if !is_complete {
             return Err("lacks a version, or has it with other bytes or labels, or out of order");
         }
         let is_here = |copy: &Entry| here.iter().any(|it| it.id == copy.id);
-        if self.leaves_nothing && !there.iter().all(is_here) {
+        if self.sends_deletions
+            && !there.iter().all(is_here)
+            && !circumstances.silent_removal.is_some_and(Exemption::excuses)
+        {
             return Err("keeps a version that was deleted for good");
         }
         let shown = there.last().filter(|it| it.object.is_some());
@@ -73,10 +106,9 @@ impl CopyTerms {
 }
 
 /// A retention is never shortened there, and one that has ended need not be sent.
-fn is_copy_of(copy: &Object, original: &Object, now: &str) -> bool {
+fn has_labels_of(copy: &Object, original: &Object, now: &str) -> bool {
     let until = original.retained_until.as_str();
-    (&copy.digest, &copy.metadata) == (&original.digest, &original.metadata)
-        && (&copy.tags, copy.has_hold) == (&original.tags, original.has_hold)
+    (&copy.tags, copy.has_hold) == (&original.tags, original.has_hold)
         && (copy.retained_until.as_str() >= until || until <= now)
 }
 
@@ -113,10 +145,11 @@ mod tests {
                 prefix: "",
                 is_exact,
                 sends_markers: true,
-                leaves_nothing: false,
-                has_history: true,
+                sends_deletions: false,
             };
-            let checked = promise.check(&contents(here), &contents(there), "");
+            let checked = promise.check([&contents(here), &contents(there)], "", |_| {
+                Circumstances::default()
+            });
             assert_eq!(checked.is_ok(), is_right, "{here} | {there}");
         }
     }

@@ -103,7 +103,7 @@ impl Import {
         writer.fill().await?;
         writer.change().await?;
         let source = self.source.get_or_init(|| Arc::new(Source::new(clients)));
-        run.cluster.outside.open(HOST, source.clone(), false);
+        run.cluster.outside.open(HOST, source.clone());
         Ok(())
     }
 

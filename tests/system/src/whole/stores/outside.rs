@@ -3,6 +3,7 @@
 //! Faults that concern a store's contents are only noted here. The part that owns the store carries them out.
 
 use super::denial::{Denial, access_denied, error};
+use super::tier_store::decode;
 use crate::random::{Random, mix};
 use crate::whole::clock::SimulatedClock;
 use crate::whole::fault::Fault;
@@ -12,7 +13,7 @@ use http::{Request, Response};
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_wire::environment::WallClock as _;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::watch;
@@ -54,7 +55,8 @@ enum Fate {
 
 struct Store {
     client: Arc<dyn HttpClient>,
-    takes_late_requests: bool,
+    /// The paths of the changes that it has applied after their senders gave up.
+    late_writes: Arc<Mutex<BTreeSet<String>>>,
     trouble: Option<Trouble>,
     /// How far its clocks are ahead.
     error_ms: i64,
@@ -105,21 +107,23 @@ impl Outside {
         self.set_trouble(strike.0, None);
     }
 
-    /// `takes_late_requests`: whether a request may arrive after its sender has given up.
-    pub(super) fn open(
-        &self,
-        host: &'static str,
-        client: Arc<dyn HttpClient>,
-        takes_late_requests: bool,
-    ) {
+    pub(super) fn open(&self, host: &'static str, client: Arc<dyn HttpClient>) {
         let store = Store {
             client,
-            takes_late_requests,
+            late_writes: Arc::default(),
             trouble: None,
             error_ms: 0,
             faults: VecDeque::new(),
         };
         self.stores.lock().insert(host, store);
+    }
+
+    pub(super) fn late_writes(&self, host: &str) -> Arc<Mutex<BTreeSet<String>>> {
+        let stores = self.stores.lock();
+        stores
+            .get(host)
+            .map(|it| Arc::clone(&it.late_writes))
+            .unwrap_or_default()
     }
 
     pub(super) fn close(&self, host: &str) {
@@ -164,7 +168,7 @@ impl Outside {
             Some(Trouble::Flaky(permille)) if random.chance(permille) => match random.below(4) {
                 0 => Fate::Dropped,
                 1 => Fate::Fails(random.pick(&[500, 503])),
-                2 if store.takes_late_requests => Fate::Late(random.between(1, LATE_MAX_MS)),
+                2 => Fate::Late(random.between(1, LATE_MAX_MS)),
                 _ => Fate::Unanswered,
             },
             _ => Fate::Answered,
@@ -184,9 +188,18 @@ impl Outside {
             }
             Fate::Unanswered => store.send(request, limits).await.ok().and(None),
             Fate::Late(delay_ms) => {
+                let late_writes = self.late_writes(request.uri().host()?);
+                let written = (!request.method().is_safe()).then(|| decode(request.uri().path()));
+
                 tokio::spawn(async move {
                     sleep(Duration::from_millis(delay_ms)).await;
-                    store.send(request, limits).await
+                    if store
+                        .send(request, limits)
+                        .await
+                        .is_ok_and(|it| it.status().is_success())
+                    {
+                        late_writes.lock().extend(written);
+                    }
                 });
                 None
             }

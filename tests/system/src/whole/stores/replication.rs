@@ -4,17 +4,18 @@
 
 use super::commands::{self, Mishap};
 use super::contents::{BucketClient, Contents};
-use super::copy::CopyTerms;
+use super::copy::{Circumstances, CopyTerms};
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
 use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
+use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
-use crate::whole::objects::MAIN;
+use crate::whole::objects::{BRIEF, MAIN, THINNED};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
@@ -24,6 +25,7 @@ use ringfort_admin_api::replication::{
     AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
 };
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_ring::level::Level;
 use ringfort_wire::environment::WallClock as _;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -80,16 +82,22 @@ enum Loss {
     Key,
 }
 
+/// What the destination has lost.
+#[derive(Clone, Copy, Debug, Default)]
+struct Losses {
+    has_lost_key: bool,
+    is_replaced: bool,
+}
+
 pub(super) struct Replication {
     rule: Rule,
     site: Arc<Site>,
     /// The keys that the destination's own clients have written in the main bucket.
     foreign: RefCell<Vec<String>>,
-    /// Whether the destination has lost versions that will not be sent again.
-    has_gaps: Cell<bool>,
-    /// Whether it was replaced while the link may have been sending. A run that began before then puts new versions there first,
-    /// and older ones cannot follow. The report must name that gap: only an operator's acceptance excuses it.
-    was_replaced_in_use: Cell<bool>,
+    /// The losses since the report was last clear. Only they call for a remedy.
+    unmended: Cell<Losses>,
+    /// All losses of the run.
+    lost: Cell<Losses>,
     seed: u64,
 }
 
@@ -99,8 +107,8 @@ impl Replication {
             rule: Rule::of(cluster),
             site: Arc::new(Site::new("replica", cluster)),
             foreign: RefCell::default(),
-            has_gaps: Cell::new(false),
-            was_replaced_in_use: Cell::new(false),
+            unmended: Cell::default(),
+            lost: Cell::default(),
             seed: mix(cluster.world.seed ^ DRAWS ^ 1),
         }
     }
@@ -129,16 +137,24 @@ impl Replication {
     async fn lose(&self, run: Run<'_>, loss: Loss) -> Result<(), String> {
         let trace = &run.cluster.world.trace;
         trace.note("replica", &[], || format!("loses: {loss:?}"));
-        if matches!(loss, Loss::Key) {
-            self.has_gaps.set(true);
+        let is_of_key = matches!(loss, Loss::Key);
+        for losses in [&self.unmended, &self.lost] {
+            let Losses {
+                has_lost_key,
+                is_replaced,
+            } = losses.get();
+            losses.set(Losses {
+                has_lost_key: has_lost_key || is_of_key,
+                is_replaced: is_replaced || !is_of_key,
+            });
+        }
+        if is_of_key {
             let mut bucket = self.open_main(run).await?;
             for entry in bucket.listing().await?.remove(KEY).unwrap_or_default() {
                 bucket.delete_version(KEY, &entry.id).await?;
             }
             return Ok(());
         }
-        self.has_gaps.set(!self.rule.is_exact);
-        self.was_replaced_in_use.set(false);
         self.foreign.borrow_mut().clear();
         self.site.build().await?;
         if matches!(loss, Loss::Contents) {
@@ -152,10 +168,7 @@ impl Replication {
         while let Some(fault) = run.cluster.outside.next_fault(HOST, stop).await {
             match fault {
                 Fault::StoreWrites => self.write_foreign(run).await?,
-                Fault::StoreLoses => {
-                    self.lose(run, draw_loss(&mut random)).await?;
-                    self.was_replaced_in_use.set(true);
-                }
+                Fault::StoreLoses => self.lose(run, draw_loss(&mut random)).await?,
                 _ => {}
             }
         }
@@ -167,19 +180,38 @@ impl Replication {
         let here = here(run, bucket).contents().await?;
         let mut there = self.there(bucket)?.contents().await?;
         there.retain(|key, _| !key.starts_with(FOREIGN));
-        let promise = CopyTerms {
+        let terms = CopyTerms {
             prefix: self.rule.prefix,
             is_exact: self.rule.is_exact,
             sends_markers: self.rule.sends_markers,
-            // Neither lifecycle rules nor a recovery take anything from the destination.
-            leaves_nothing: self.rule.sends_deletions
-                && !run.settings.has(Feature::Lifecycle)
-                && !commands::is_recovered(run.cluster),
-            has_history: !self.has_gaps.get(),
+            sends_deletions: self.rule.sends_deletions,
         };
         let now = moment(run.cluster.client_clock.now_ms());
-        let checked = promise.check(&here, &there, &now);
-        checked.map_err(|why| format!("in {bucket}, {why}; {promise:?}"))
+        let checked = terms.check([&here, &there], &now, |key| {
+            self.circumstances(run, bucket, key)
+        });
+        checked.map_err(|why| format!("in {bucket}, {why}; {terms:?}"))
+    }
+
+    fn circumstances(&self, run: Run<'_>, bucket: &str, key: &str) -> Circumstances {
+        let (lost, late_writes) = (self.lost.get(), run.cluster.outside.late_writes(HOST));
+        let is_late = late_writes.lock().contains(&format!("/{bucket}/{key}"));
+        let expires = run.settings.has(Feature::Lifecycle)
+            && [BRIEF, THINNED].iter().any(|it| key.starts_with(it));
+        let by_recovery =
+            commands::is_recovered(run.cluster).then_some(Exemption::RecoveryLosesDeletions);
+        Circumstances {
+            has_gap: !self.can_insert(run) && (lost.is_replaced || lost.has_lost_key && key == KEY),
+            has_late_write: is_late && !self.rule.is_exact,
+            silent_removal: expires
+                .then_some(Exemption::ExpiryStaysLocal)
+                .or(by_recovery),
+        }
+    }
+
+    /// Whether the link could always put a version below a newer one.
+    fn can_insert(&self, run: Run<'_>) -> bool {
+        self.rule.is_exact && run.settings.level >= Level(4)
     }
 
     async fn check_foreign(&self) -> Result<(), String> {
@@ -213,38 +245,56 @@ impl Replication {
         Ok(())
     }
 
-    /// Runs the commands that `doctor` names. Faults are accepted only if the destination has really lost versions, and a
-    /// `resync` has not mended them.
-    async fn follow_advice(&self, run: Run<'_>, resyncs: &Cell<u32>) -> Result<(), String> {
-        let has_lost = self.has_gaps.get() || self.was_replaced_in_use.get();
-        let may_accept = has_lost && resyncs.get() > 0;
-        for link in links(run).await? {
-            for problem in link.problems() {
-                let trace = &run.cluster.world.trace;
-                trace.note("replica", &[], || {
-                    format!("{problem:?}: {}", link.sentence())
-                });
-                let action = match problem {
-                    LinkProblem::Paused => LinkAction::Resume,
-                    LinkProblem::NoDestination => LinkAction::Repair,
-                    LinkProblem::FailingKeys => {
-                        self.release_deleted(run, &link.bucket).await?;
-                        LinkAction::Retry
+    /// Runs the commands that `doctor` names for a bucket, but each only after a fault that calls for it. Any other problem stays.
+    async fn follow_advice(
+        &self,
+        run: Run<'_>,
+        bucket: &str,
+        has_resynced: &Cell<bool>,
+    ) -> Result<(), String> {
+        let (admins, lost) = (Admins::of(run.cluster), self.unmended.get());
+        let has_lost = lost.is_replaced || lost.has_lost_key && bucket == MAIN;
+        let is_recovered = commands::is_recovered(run.cluster);
+        let has_late_writes =
+            !self.rule.is_exact && !run.cluster.outside.late_writes(HOST).lock().is_empty();
+        let link = links(run).await?.into_iter().find(|it| it.bucket == bucket);
+        let link = link.ok_or_else(|| format!("{bucket} has no link"))?;
+        for problem in link.problems() {
+            let trace = &run.cluster.world.trace;
+            trace.note("replica", &[], || {
+                format!("{problem:?}: {}", link.sentence())
+            });
+            let action = match problem {
+                LinkProblem::Paused if is_recovered => LinkAction::Resume,
+                LinkProblem::NoDestination if lost.is_replaced => LinkAction::Repair,
+                // This only shortens the link's own backoff.
+                LinkProblem::FailingKeys => {
+                    self.release_deleted(run, bucket).await?;
+                    LinkAction::Retry
+                }
+                LinkProblem::Faults if link.is_mending() => continue,
+                LinkProblem::Faults if has_lost => {
+                    if has_resynced.replace(true)
+                        && !self.can_insert(run)
+                        && Exemption::LostHistoryNotRefilled.excuses()
+                    {
+                        admins.accept_faults(&link).await?;
                     }
-                    LinkProblem::Faults if link.is_mending() => continue,
-                    LinkProblem::Faults if !may_accept => LinkAction::Resync,
-                    LinkProblem::Faults | LinkProblem::Gap => {
-                        Admins::of(run.cluster).accept_faults(&link).await?;
-                        self.has_gaps.set(has_lost);
-                        LinkAction::Resync
-                    }
-                    _ => continue,
-                };
-                resyncs.set(resyncs.get() + u32::from(action == LinkAction::Resync));
-                Admins::of(run.cluster)
-                    .change_link(&link.bucket, action)
-                    .await?;
-            }
+                    LinkAction::Resync
+                }
+                // The link would mend it five minutes later.
+                LinkProblem::Faults
+                    if has_late_writes && Exemption::LateWriteAtPlainStore.excuses() =>
+                {
+                    LinkAction::Resync
+                }
+                LinkProblem::Gap if is_recovered => {
+                    admins.accept_faults(&link).await?;
+                    continue;
+                }
+                _ => continue,
+            };
+            admins.change_link(bucket, action).await?;
         }
         Ok(())
     }
@@ -253,11 +303,11 @@ impl Replication {
     async fn check_clear(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
         let (links, checker) = (links(run).await?, Checker::new(run.cluster));
         for link in &links {
-            let resyncs = Cell::new(0);
+            let has_resynced = Cell::new(false);
             let attempt = async || {
                 let waited = Admins::of(run.cluster).status_and_wait(&link.bucket).await;
                 if waited.is_err() {
-                    self.follow_advice(run, &resyncs).await?;
+                    self.follow_advice(run, &link.bucket, &has_resynced).await?;
                 }
                 waited
             };
@@ -273,6 +323,7 @@ impl Replication {
                 checker.await_confirmed(ClaimKind::RemoteCopy, &subject, commands::PATIENCE);
             report.check(Promise::StoreReportClears, confirmed.await.map(drop));
         }
+        self.unmended.take();
         report.check(Promise::ForeignStays, self.check_foreign().await);
         Ok(())
     }
@@ -361,8 +412,7 @@ impl Part for Replication {
             trace.note("replica", &[], || format!("{rule:?}"));
             self.site.build().await?;
             let wire = Arc::new(Wire::new(self.site.clone(), !rule.is_exact));
-            // At another store, a late write is current until a comparison five minutes later.
-            run.cluster.outside.open(HOST, wire, rule.is_exact);
+            run.cluster.outside.open(HOST, wire);
             Admins::of(run.cluster)
                 .insist(|| commands::remote(REMOTE, HOST))
                 .await?;
@@ -447,7 +497,9 @@ fn draw_loss(random: &mut Random) -> Loss {
 }
 
 async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
-    Ok(Admins::of(run.cluster).insist(|| GetLinks {}).await?.links)
+    let mut links = Admins::of(run.cluster).insist(|| GetLinks {}).await?.links;
+    links.retain(|it| it.target == REMOTE);
+    Ok(links)
 }
 
 fn subject_of(link: &LinkInfo) -> String {

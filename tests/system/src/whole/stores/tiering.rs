@@ -7,6 +7,7 @@ use super::tier_store::{Behaviour, TierStore, with_wrong_bit};
 use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
+use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::health::{Checker, VersionName};
@@ -135,7 +136,7 @@ impl Tiering {
         match loss {
             Loss::Everything => lost.append(&mut objects),
             Loss::Object => {}
-            Loss::Bit if objects.len() < SAMPLE => {
+            Loss::Bit if objects.len() < SAMPLE || !Exemption::TierScanSamples.excuses() => {
                 drop(objects.insert(piece, with_wrong_bit(&body)))
             }
             Loss::Bit | Loss::End => drop(objects.insert(piece, body.slice(..body.len() - 1))),
@@ -202,12 +203,15 @@ impl Tiering {
     }
 
     async fn await_no_garbage(&self, run: Run<'_>) -> Result<(), String> {
-        // A recovery strands the garbage of earlier eras: it may be the last copy of a lost version.
         let era = run.cluster.layout().map_or(0, |it| it.era.0);
-        let (folder, mut left) = (format!("/{TIER}/{era}/"), Vec::new());
+        let is_stranded = |key: &str| {
+            (0..era).any(|it| key.contains(&format!("/{TIER}/{it}/")))
+                && Exemption::RecoveryStrandsBodies.excuses()
+        };
+        let mut left = Vec::new();
         for _ in 0..SWEEPS_MAX {
             left = self.store.keys();
-            left.retain(|key| key.contains(&folder) && !self.foreign.borrow().contains_key(key));
+            left.retain(|key| !self.foreign.borrow().contains_key(key) && !is_stranded(key));
             if left.is_empty() {
                 return Ok(());
             }
@@ -221,7 +225,7 @@ impl Tiering {
 impl Part for Tiering {
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
         Box::pin(async move {
-            run.cluster.outside.open(HOST, self.store.clone(), true);
+            run.cluster.outside.open(HOST, self.store.clone());
             Admins::of(run.cluster).insist(definition).await?;
             let mut bucket = own_bucket(run);
             bucket.create(false, false).await?;

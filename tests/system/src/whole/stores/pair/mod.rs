@@ -277,7 +277,7 @@ impl Part for Pair {
                 &format!("{:?}, with clocks {error_ms} ms apart", self.mode),
             );
             let to_first = Wire::new(run.cluster.gateways.clone(), false);
-            outside.open(HOSTS[0], Arc::new(to_first), true);
+            outside.open(HOSTS[0], Arc::new(to_first));
             outside.open(
                 HOSTS[1],
                 Arc::new(Wire::new(self.second.clone(), false)),
