@@ -12,7 +12,7 @@ use ringfort_catalog::FeedState;
 use ringfort_s3::names::BucketName;
 use std::time::Duration;
 
-pub(in crate::whole) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
+pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
     const VERSIONING: &str =
         "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
@@ -105,7 +105,7 @@ pub async fn put_lifecycle_rules(run: Run<'_>, bucket: &str) -> Result<(), Strin
 }
 
 /// Puts a setting, or deletes it.
-pub(in crate::whole) async fn configure(
+pub(super) async fn configure(
     run: Run<'_>,
     bucket: &str,
     setting: &str,

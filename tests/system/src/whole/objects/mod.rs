@@ -17,7 +17,6 @@ mod reader;
 mod rules;
 mod writer;
 
-pub(super) use buckets::{configure, create};
 pub use buckets::{equip, put_lifecycle_rules};
 pub use model::{BRIEF, Bucket, COLD, KEEP, MAIN, Model, PLAIN, THINNED, Version};
 pub(super) use owner::{loosen_quota, tighten_quota};
@@ -38,6 +37,7 @@ use crate::random::mix;
 use crate::recorded::line::Outcome;
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
+use buckets::{configure, create};
 use entry::Listed;
 use futures_util::future::{OptionFuture, join_all};
 use model::WRITERS;

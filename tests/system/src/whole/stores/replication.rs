@@ -498,7 +498,7 @@ fn draw_loss(random: &mut Random) -> Loss {
 
 async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
     let mut links = Admins::of(run.cluster).insist(|| GetLinks {}).await?.links;
-    links.retain(|it| it.target == REMOTE);
+    links.retain(|it| it.remote == REMOTE);
     Ok(links)
 }
 

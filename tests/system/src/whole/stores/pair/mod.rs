@@ -278,11 +278,7 @@ impl Part for Pair {
             );
             let to_first = Wire::new(run.cluster.gateways.clone(), false);
             outside.open(HOSTS[0], Arc::new(to_first));
-            outside.open(
-                HOSTS[1],
-                Arc::new(Wire::new(self.second.clone(), false)),
-                true,
-            );
+            outside.open(HOSTS[1], Arc::new(Wire::new(self.second.clone(), false)));
             outside.set_clock_error(HOSTS[1], error_ms);
             let first = self.end(run, 0)?;
             let mut bucket = first.bucket();
