@@ -1,8 +1,8 @@
 //! The changes of role that an operator makes at one site: standing by, promoting, and clearing. Each is safe to repeat.
 
 use super::run_all;
-use crate::configure::with_rule;
-use crate::{ReplicationError, Replicator, SITE_REMOTE};
+use crate::configure::{deletes_versions, with_rule};
+use crate::{ReplicationError, Replicator, SITE_REMOTE, StoredRemote, site_destination};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ringfort_admin_api::failover::{BucketRoleInfo, RoleChange};
@@ -246,8 +246,20 @@ impl Replicator {
         enabled.await?;
         self.note_writer(bucket, peer, true).await?;
         let bucket = self.same_bucket(bucket).await?;
-        self.store_rules(&bucket, Some(rules_with(&bucket, peer)?))
-            .await
+        let mut rules = rules_with(&bucket, peer)?;
+        // The pair's job would set this option only seconds later, and a deletion in between would never be sent.
+        let remotes = self.catalog.definitions::<StoredRemote>();
+        if *peer == site_destination(&bucket)
+            && let Some((_, Ok(StoredRemote(remote)))) = remotes.inspect(SITE_REMOTE).await?
+            && remote.allows_version_deletes != deletes_versions(&rules, peer)
+        {
+            let rule = AddReplication {
+                version_deletes: remote.allows_version_deletes,
+                ..AddReplication::default()
+            };
+            rules = with_rule(&bucket, peer, &rule)?;
+        }
+        self.store_rules(&bucket, Some(rules)).await
     }
 
     /// Removes the rules to a store that has taken over and keeps no role. If they woke up, they would meet its clients' work.
