@@ -65,6 +65,15 @@ impl Cluster {
         }
     }
 
+    /// The same, for the holder of another key.
+    #[must_use]
+    pub fn with_key(&self, access: AccessKey) -> Self {
+        Self {
+            access,
+            ..self.clone()
+        }
+    }
+
     /// How many gateways there are.
     #[must_use]
     pub fn gateways(&self) -> usize {

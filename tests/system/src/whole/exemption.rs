@@ -78,6 +78,26 @@ exemptions! {
     TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 
     // Two sites
+    RollbackLosesWrites: SwitchInvisible, KnownFault, "a site that was rolled back gets neither its own later versions nor later labels again";
+    KeptCopyShows: SwitchInvisible, KnownFault, "a switch shows a version that was deleted for good only at the leader";
+    ReplicaLockedAgain: SwitchInvisible, KnownFault, "a replica without a running retention gets the bucket's default";
+    SwitchDropsSetting: SwitchInvisible, KnownFault, "a switch drops a setting whose key, target or tier the follower lacks";
+    AclStaysBehind: SwitchInvisible, KnownFault, "an object's ACL does not reach the other site";
+    RevocationOverwritten: RevocationLasts, KnownFault, "a change at the promoted site silently enables a user whom the old one has disabled";
+    ReplicaAnnounced: FollowerMirrors, KnownFault, "a follower notifies targets of replicas";
+    ExpiryStaysAtLeader: FollowerMirrors, KnownFault, "an object that expires after a switch stays at the site that wrote it";
+    SnapshotBlocksDeletion: FollowerMirrors, KnownFault, "a follower's snapshot refuses the leader's deletion, and so blocks a switch";
+    SnapshotBlocksDiscard: SwitchWorks, KnownFault, "a deposed site cannot discard a version that a snapshot holds";
+    LockBlocksDeletion: FollowerMirrors, Design, "a deletion lifts no lock at the follower";
+    OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
+    UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
+    RulesRunApart: SwitchInvisible, Design, "lifecycle rules and tiers have got further at one site";
+    ReplicaEncrypted: SwitchInvisible, Design, "a plain object is encrypted on arrival by the bucket's default";
+    RewriteStaysLocal: SwitchInvisible, Design, "`rewrite encrypt` leaves existing replicas as they are";
+    RoundRepeated: SwitchWorks, Design, "a command may fail amid faults, if it works at rest";
+    DatesAfterJump: SiteOrder, Design, "after a clock has jumped, dates do not order two sites' writes";
+    PromotionAfterJump: SwitchComplete, Design, "after a clock has jumped, a promotion may name a wrong time";
+    WriteDatedAhead: ForeignStays, Design, "a write that a wrong clock has dated ahead passes for the later one";
 }
 
 impl Exemption {

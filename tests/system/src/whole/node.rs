@@ -120,6 +120,12 @@ pub struct Machine {
     is_damaged: bool,
 }
 
+/// A machine's disk and folder, as a snapshot of a virtual machine has them.
+pub(super) struct MachineImage {
+    platter: SimulatedDisk,
+    folder: PathBuf,
+}
+
 /// A node that runs.
 pub struct Running {
     /// Its process.
@@ -434,6 +440,28 @@ impl Machine {
         let noted = folder_of(&self.world, self.id, self.starts).join("disk");
         // Absent: its node never ran.
         drop(std::fs::remove_dir_all(noted));
+    }
+
+    /// Copies all that would outlast a power cut.
+    pub(super) fn image(&self) -> Result<MachineImage, String> {
+        let own = folder_of(&self.world, self.id, self.starts);
+        let (platter, folder) = (
+            self.disk.platter.copy_of_synced(),
+            own.with_extension("image"),
+        );
+        copy_folder(&own, &folder).map_err(in_words)?;
+        Ok(MachineImage { platter, folder })
+    }
+
+    /// Stops the node, and starts it from an image.
+    pub(super) fn restore(&mut self, image: MachineImage) -> Result<(), String> {
+        self.crash(true);
+        self.starts += 1;
+        self.disk.platter = image.platter;
+        self.disk.platter.set_capacity(Some(settings::DISK_BYTES));
+        copy_folder(&image.folder, &folder_of(&self.world, self.id, self.starts))
+            .map_err(in_words)?;
+        self.start()
     }
 
     /// Keeps a copy of the disk for [`Machine::forget`].

@@ -51,6 +51,11 @@ pub trait Part {
         nothing()
     }
 
+    /// Whether its disruption must run, and no other may: it changes the model's buckets without telling the model.
+    fn disrupts_alone(&self) -> bool {
+        false
+    }
+
     /// Checks a cluster whose objects have all been deleted.
     fn check_emptied<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
         nothing()
@@ -125,6 +130,9 @@ impl Parts {
     }
 
     pub(super) async fn disrupt(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        if let Some(part) = self.0.iter().find(|it| it.disrupts_alone()) {
+            return part.disrupt(run, report).await;
+        }
         for part in &self.0 {
             part.disrupt(run, report).await?;
         }

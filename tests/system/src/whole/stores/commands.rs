@@ -2,6 +2,7 @@
 
 use super::denial::Denial;
 use super::outside::Trouble;
+use super::replication::REMOTE;
 use crate::random::Random;
 use crate::whole::admin::Admins;
 use crate::whole::cluster::{ACCESS_KEY, Cluster, SECRET_KEY};
@@ -120,12 +121,18 @@ impl Admins {
         info.sweep_failure().map_or(Ok(()), Err)
     }
 
-    /// `ringfort replication show BUCKET --wait`, except that it gives up at the first obstacle.
+    /// [`Self::wait_for_link`], for the cluster that only takes replicas.
     pub(super) async fn status_and_wait(&self, bucket: &str) -> Result<(), String> {
+        self.wait_for_link(bucket, REMOTE).await
+    }
+
+    /// `ringfort replication show BUCKET --wait`, except that it looks at one link, and gives up at the first obstacle.
+    pub(super) async fn wait_for_link(&self, bucket: &str, remote: &str) -> Result<(), String> {
         let (mut body, end) = (CheckCopies::default(), Instant::now() + WAIT_MAX);
         loop {
             let bucket = bucket.to_owned();
-            let checked = self.call(PostCopyCheck { bucket, body }).await?;
+            let mut checked = self.call(PostCopyCheck { bucket, body }).await?;
+            checked.links.retain(|it| it.remote == remote);
             body.position = Some(checked.position);
             match checked.arrival() {
                 Arrival::Confirmed => return Ok(()),
@@ -135,13 +142,23 @@ impl Admins {
         }
     }
 
-    /// `ringfort replication resume` and its like.
+    /// [`Self::change_link_to`], for the cluster that only takes replicas.
     pub(super) async fn change_link(&self, bucket: &str, action: LinkAction) -> Result<(), String> {
+        self.change_link_to(bucket, REMOTE, action).await
+    }
+
+    /// `ringfort replication resume` and its like.
+    pub(super) async fn change_link_to(
+        &self,
+        bucket: &str,
+        remote: &str,
+        action: LinkAction,
+    ) -> Result<(), String> {
         let request = || PostLinkAction {
             bucket: bucket.to_owned(),
             body: ChangeLinks {
                 action,
-                target: None,
+                target: Some(remote.to_owned()),
             },
         };
         self.insist(request).await.map(drop)

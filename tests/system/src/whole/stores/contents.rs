@@ -1,5 +1,6 @@
 //! What a bucket really holds, as a client reads it.
 
+use super::commands::repeat;
 use crate::clients::body;
 use crate::clients::client::{Answer, Client, Request};
 use crate::clients::cluster::Cluster as Clients;
@@ -161,6 +162,42 @@ impl BucketClient {
         query: &[(&str, &str)],
     ) -> Result<Answer, String> {
         self.send(Method::GET, key, query, &[], "").await
+    }
+
+    /// A GET that may be refused.
+    pub(super) async fn read(
+        &mut self,
+        key: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Answer, String> {
+        self.ask(Method::GET, key, query, &[], "").await
+    }
+
+    /// As [`Self::send`], but a refusal is an answer too.
+    pub(super) async fn ask(
+        &mut self,
+        method: Method,
+        key: &str,
+        query: &[(&str, &str)],
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Result<Answer, String> {
+        let (path, body) = (format!("/{}/{key}", self.name), body.into());
+        let md5 = md5_base64(&body);
+        let request = Request {
+            method,
+            path: path.trim_end_matches('/'),
+            query,
+            headers: &[headers, &[("content-md5", md5.as_str())]].concat(),
+            body,
+        };
+        repeat(
+            async || match self.client.ask(0, request.clone()).await.answer {
+                Ok(answer) if !answer.status().is_server_error() => Ok(answer),
+                failed => Err(format!("{} {path} {query:?}: {failed:?}", request.method)),
+            },
+        )
+        .await
     }
 
     /// An empty key stands for the bucket.

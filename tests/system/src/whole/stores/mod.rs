@@ -40,7 +40,6 @@ pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>
     if settings.has(Feature::Tiers) {
         parts.push(Box::new(tiering::Tiering::new(cluster)));
     }
-    // Its check removes its link, which the next part would take for one of its own.
     if settings.has(Feature::TwoSites) {
         parts.push(Box::new(pair::Pair::new(cluster, settings)));
     }

@@ -35,7 +35,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const HOST: &str = "replica.test";
-const REMOTE: &str = "dr";
+pub(super) const REMOTE: &str = "dr";
 /// In the main bucket. Every rule selects it, and no client changes it.
 const KEY: &str = "kept";
 /// The destination's own clients write only below this.
@@ -367,25 +367,34 @@ impl Replication {
     async fn take_over(&self, run: Run<'_>) -> Result<Result<(), String>, String> {
         let (outside, mut there) = (&run.cluster.outside, self.there(MAIN)?);
         outside.set_trouble(HOST, Some(Trouble::RefusesConnections));
-        here(run, MAIN).put(KEY, ("unsent", 100), &[]).await?;
+        let unsent = here(run, MAIN).put(KEY, ("unsent", 100), &[]).await?;
         sleep(CHECK_EVERY * 2).await;
         let live = there.put(KEY, ("live", 100), &[]).await?;
         outside.set_trouble(HOST, None);
-        Admins::of(run.cluster)
-            .change_link(MAIN, LinkAction::Resync)
-            .await?;
-        // Dates that a wrong clock has left behind decide nothing.
-        let has_dates =
-            !self.rule.is_exact || !run.cluster.has_late_garbage.load(Ordering::Relaxed);
-        let end = Instant::now() + SHOWS_WITHIN;
-        while has_dates && Instant::now() < end {
-            sleep(commands::POLL_EVERY).await;
-            let shown = there.get(KEY, &[]).await?;
-            if shown.header("x-amz-version-id") != Some(&live) {
-                return Ok(Err(format!("{live} is covered by {:?}", shown.head)));
+        commands::repeat(async || {
+            let entries = there.listing().await?.remove(KEY).unwrap_or_default();
+            let date = |id: &str| entries.iter().find(|it| it.id == id).map(|it| &it.modified);
+            if entries.last().is_none_or(|it| it.id != live) {
+                let is_ahead = run.cluster.has_late_garbage.load(Ordering::Relaxed)
+                    && date(&unsent) >= date(&live);
+                let is_excused = is_ahead && Exemption::WriteDatedAhead.excuses();
+                return Ok(is_excused
+                    .then_some(())
+                    .ok_or(format!("{live} is covered: {entries:?}")));
             }
-        }
-        Ok(Ok(()))
+            // A Ringfort takes the older write below the client's. At another store, its key waits.
+            let has_met = match self.rule.is_exact {
+                true => date(&unsent).is_some(),
+                false => links(run)
+                    .await?
+                    .iter()
+                    .any(|it| it.bucket == MAIN && it.parked_keys > 0),
+            };
+            has_met
+                .then_some(Ok(()))
+                .ok_or(format!("the link never sends {unsent}"))
+        })
+        .await
     }
 
     /// The second cluster's clocks would not follow the jumps that end a run.

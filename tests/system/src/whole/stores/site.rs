@@ -1,23 +1,19 @@
 //! Another cluster, as small and as idle as it can be: one node, one gateway and one partition.
 
-use super::outside::Outside;
-use super::replication::CHECK_EVERY;
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::reach::{Connecting, Reach};
 use crate::random::mix;
 use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
 use crate::whole::limits::Limits;
-use crate::whole::node::World;
+use crate::whole::node::{MachineImage, World};
 use crate::whole::objects::PART_BYTES_MIN;
 use crate::whole::settings::Settings;
 use crate::whole::trace::Trace;
 use parking_lot::Mutex;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_import::SourceClient;
 use ringfort_storage_node::repair::{GarbagePace, SweepPace};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// An address behind which a cluster runs, or none.
@@ -25,8 +21,8 @@ pub(super) struct Site {
     name: &'static str,
     /// Of the first cluster.
     world: World,
-    /// The way to other stores, if it replicates too.
-    outside: Option<Arc<Outside>>,
+    /// Of its gateway.
+    config: GatewayConfig,
     /// How far its clocks are ahead.
     error_ms: i64,
     builds: AtomicU64,
@@ -38,17 +34,17 @@ impl Site {
         Self {
             name,
             world: first.world.clone(),
-            outside: None,
+            config: GatewayConfig::default(),
             error_ms: 0,
             builds: AtomicU64::new(0),
             cluster: Mutex::new(None),
         }
     }
 
-    /// The same, of a site that reaches the first cluster's stores, and whose clocks are ahead by `error_ms`.
-    pub(super) fn sending(self, first: &Cluster, error_ms: i64) -> Self {
+    /// The same, of a site whose gateway has these settings, and whose clocks are ahead by `error_ms`.
+    pub(super) fn configured(self, config: GatewayConfig, error_ms: i64) -> Self {
         Self {
-            outside: Some(Arc::clone(&first.outside)),
+            config,
             error_ms,
             ..self
         }
@@ -85,18 +81,27 @@ impl Site {
         // Its clocks begin where those of the first cluster began.
         cluster
             .set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0) + self.error_ms);
-        self.configure(&mut cluster.gateways.0[0].lock().config);
+        cluster.gateways.0[0].lock().config = GatewayConfig {
+            part_bytes_min: PART_BYTES_MIN as u64,
+            ..self.config.clone()
+        };
         cluster.form().await?;
         *self.cluster.lock() = Some(cluster);
         Ok(())
     }
 
-    fn configure(&self, config: &mut GatewayConfig) {
-        config.part_bytes_min = PART_BYTES_MIN as u64;
-        if let Some(outside) = self.outside.clone() {
-            config.source_client = SourceClient(Some(outside));
-            config.replication_check_every = CHECK_EVERY;
-        }
+    pub(super) fn image(&self) -> Result<MachineImage, String> {
+        self.of_cluster(|it| it.machines[0].lock().image())?
+    }
+
+    /// Restarts it as it was when the image was taken.
+    pub(super) fn restore(&self, image: MachineImage) -> Result<(), String> {
+        self.of_cluster(|cluster| {
+            let mut gateway = cluster.gateways.0[0].lock();
+            gateway.crash();
+            gateway.start();
+            cluster.machines[0].lock().restore(image)
+        })?
     }
 
     pub(super) fn shut_down(&self) {

@@ -293,7 +293,7 @@ async fn accept_loss(cluster: &Cluster) -> Result<(), String> {
     confirmed.await.map(drop)
 }
 
-fn definition() -> PutTier {
+pub(super) fn definition() -> PutTier {
     let settings = TierSettings {
         endpoint: format!("http://{HOST}"),
         access_key: "key".to_owned(),

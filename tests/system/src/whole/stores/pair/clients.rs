@@ -127,7 +127,12 @@ impl Pair {
         let write = &mut self.history.borrow_mut().writes[at];
         match answer.as_ref().map(|it| it.outcome(Conditional::No)) {
             Some(Outcome::Ok) => {}
-            Some(Outcome::Refused) => return write.value = None,
+            Some(Outcome::Refused) => {
+                if refuses_since.is_some() {
+                    Promise::OneWriter.checked();
+                }
+                return write.value = None;
+            }
             _ => return,
         }
         let version = answer.as_ref().and_then(|it| it.header("x-amz-version-id"));

@@ -1,18 +1,23 @@
 //! The two ends of a pair: how clients and operators reach them, and how they are linked.
 
 use super::history::SiteId;
+use super::mirror::{Provision, TIER_HOST};
 use super::{BUCKET, Mode, Pair};
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::admin::Admins;
 use crate::whole::feature::Feature;
+use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
 use crate::whole::stores::commands::{remote, repeat};
 use crate::whole::stores::contents::BucketClient;
-use ringfort_admin_api::failover::{PostRoleRemoval, PostStandby, RoleChange};
+use ringfort_admin_api::failover::{
+    HandoverOutcome, PostHandover, PostRoleRemoval, PostStandby, PostUnsentPage, RoleChange,
+    UnsentChange, UnsentRequest,
+};
 use ringfort_admin_api::replication::{AddReplication, LinkAction, PostReplicationRule};
 use ringfort_admin_api::site::{
     AddSite, DeleteSite, ExistingItems, InviteSite, PostSiteInvitation, PostSiteSync, PutSite,
-    SiteOptions, SyncSite,
+    SITE_REMOTE, SiteInfo, SiteOptions, SyncSite,
 };
 use std::collections::BTreeSet;
 
@@ -35,9 +40,52 @@ impl End {
         BucketClient::new(&self.clients, BUCKET)
     }
 
+    pub(super) fn main(&self) -> BucketClient {
+        BucketClient::new(&self.clients, MAIN)
+    }
+
     pub(super) async fn version_ids(&self) -> Result<BTreeSet<String>, String> {
         let entries = self.bucket().listing().await?.into_values().flatten();
         Ok(entries.map(|it| it.id).collect())
+    }
+
+    /// One try at `ringfort replication failover`.
+    pub(super) async fn hand_over(&self, body: RoleChange) -> Result<(), String> {
+        let handover = self.admins.call(PostHandover { body }).await?;
+        match handover.outcome {
+            HandoverOutcome::Done => Ok(()),
+            _ => Err(format!("the switch does not end: {handover:?}")),
+        }
+    }
+
+    /// `ringfort replication unsent`.
+    pub(super) async fn unsent(
+        &self,
+        bucket: &str,
+        discard: bool,
+    ) -> Result<Vec<UnsentChange>, String> {
+        let (mut changes, mut after) = (Vec::new(), None);
+        loop {
+            let (bucket, body) = (bucket.to_owned(), UnsentRequest { after, discard });
+            let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
+            changes.extend(page.changes);
+            after = page.next;
+            if after.is_none() {
+                return Ok(changes);
+            }
+        }
+    }
+
+    /// `ringfort site sync`.
+    pub(super) async fn sync_site(&self, overwrite: bool) -> Result<SiteInfo, String> {
+        repeat(async || {
+            let body = SyncSite { overwrite };
+            match self.admins.call(PostSiteSync { body }).await?.site {
+                Some(site) if site.buckets_unlinked == 0 && site.error.is_none() => Ok(site),
+                site => Err(format!("not all buckets follow: {site:?}")),
+            }
+        })
+        .await
     }
 
     async fn add_rule(&self) -> Result<(), String> {
@@ -80,8 +128,21 @@ impl Pair {
         RoleChange {
             bucket: (!is_site).then(|| BUCKET.to_owned()),
             all: is_site,
-            peer: (!is_site).then(|| REMOTE.to_owned()),
+            peer: (!is_site).then(|| self.remote().to_owned()),
         }
+    }
+
+    fn remote(&self) -> &'static str {
+        if self.mode.pairs_sites() {
+            SITE_REMOTE
+        } else {
+            REMOTE
+        }
+    }
+
+    /// Waits until the other site has all that the pair's own bucket has here.
+    pub(super) async fn await_copy(&self, end: &End) -> Result<(), String> {
+        repeat(async || end.admins.wait_for_link(BUCKET, self.remote()).await).await
     }
 
     /// Builds an empty second site, and runs the guide's commands for the seed's kind of pair.
@@ -90,8 +151,11 @@ impl Pair {
         self.is_linked.set(false);
         self.second.build().await?;
         let [first, second] = &self.ends(run)?;
-        if self.mode == Mode::Site {
-            follow(first, second).await?;
+        if self.has_main.get() && run.settings.has(Feature::Tiers) {
+            Provision::Tier.define(second).await?;
+        }
+        if self.mode.pairs_sites() {
+            self.follow(first, second).await?;
         } else {
             let has_locks = run.settings.has(Feature::Locks);
             second.bucket().create(true, has_locks).await?;
@@ -108,7 +172,7 @@ impl Pair {
                 };
                 second.admins.insist(request).await?;
             }
-            Mode::Site => {}
+            Mode::Site | Mode::Drill => {}
         }
         self.is_linked.set(true);
         Ok(())
@@ -117,11 +181,11 @@ impl Pair {
     /// Leaves the first site as it was before. The second one's clocks would not follow the jumps that end a run.
     pub(super) async fn unlink(&self, run: Run<'_>) -> Result<(), String> {
         let first = self.end(run, 0)?;
-        for host in HOSTS {
+        for host in HOSTS.into_iter().chain([TIER_HOST]) {
             run.cluster.outside.close(host);
         }
         self.second.shut_down();
-        if self.mode == Mode::Site {
+        if self.mode.pairs_sites() {
             return first.admins.insist(|| DeleteSite {}).await.map(drop);
         }
         if self.mode == Mode::Standby {
@@ -130,45 +194,49 @@ impl Pair {
             };
             first.admins.insist(request).await?;
         }
-        first.admins.change_link(BUCKET, LinkAction::Remove).await
-    }
-}
-
-/// Only the pair's bucket follows: the names of all others begin with a letter.
-async fn follow(first: &End, second: &End) -> Result<(), String> {
-    let invite = || PostSiteInvitation {
-        body: InviteSite {
-            existing: Some(ExistingItems::Remove),
-        },
-    };
-    let invitation = second.admins.insist(invite).await?.invitation;
-    let add = || PutSite {
-        body: AddSite {
-            invitation: Some(invitation.clone()),
-            options: SiteOptions {
-                own_url: format!("http://{}", HOSTS[0]),
-                peer_url: format!("http://{}", HOSTS[1]),
-                exclude: ('a'..='z').map(|letter| format!("{letter}*")).collect(),
-                ..SiteOptions::default()
-            },
-        },
-    };
-    first.admins.insist(add).await?;
-    let is_linked = async || {
-        let status = first
+        first
             .admins
-            .insist(|| PostSiteSync {
-                body: SyncSite::default(),
-            })
-            .await?;
-        match &status.site {
-            Some(site)
-                if (site.buckets, site.buckets_unlinked) == (1, 0) && site.error.is_none() =>
-            {
-                Ok(())
-            }
-            _ => Err(format!("the bucket does not follow: {status:?}")),
+            .change_link_to(BUCKET, REMOTE, LinkAction::Remove)
+            .await
+    }
+
+    /// `ringfort site create --existing remove`, with the follower's consent.
+    pub(super) async fn follow(&self, leader: &End, follower: &End) -> Result<(), String> {
+        let invite = || PostSiteInvitation {
+            body: InviteSite {
+                existing: Some(ExistingItems::Remove),
+            },
+        };
+        let invitation = follower.admins.insist(invite).await?.invitation;
+        self.put_site(leader, Some(invitation)).await
+    }
+
+    /// Sets the pair's options. Buckets are excluded by their first letter, and the name of the pair's own has none.
+    pub(super) async fn put_site(
+        &self,
+        leader: &End,
+        invitation: Option<String>,
+    ) -> Result<(), String> {
+        let has_main = self.has_main.get();
+        let excluded = ('a'..='z').filter(|letter| !(has_main && MAIN.starts_with(*letter)));
+        let options = SiteOptions {
+            own_url: format!("http://{}", HOSTS[leader.side]),
+            peer_url: format!("http://{}", HOSTS[1 - leader.side]),
+            version_deletes: self.sends_deletions.get(),
+            exclude: excluded.map(|letter| format!("{letter}*")).collect(),
+            ..SiteOptions::default()
+        };
+        let add = || PutSite {
+            body: AddSite {
+                invitation: invitation.clone(),
+                options: options.clone(),
+            },
+        };
+        leader.admins.insist(add).await?;
+        let site = leader.sync_site(false).await?;
+        match site.buckets == 1 + u64::from(has_main) {
+            true => Ok(()),
+            false => Err(format!("other buckets follow than should: {site:?}")),
         }
-    };
-    repeat(is_linked).await
+    }
 }

@@ -1,21 +1,24 @@
 //! Two sites with writers at both, while the line fails, clocks differ, the second site is rebuilt, and an operator switches.
 //!
 //! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
-//! - `switches`: failovers; `revocations`: identities, if the whole site follows.
+//! - `switches`: failovers; `revocations`: identities, if the whole site follows;
+//! - `mirror`: the main bucket, as clients see it before and after a switch.
 
 mod clients;
 mod ends;
 mod history;
+mod mirror;
 mod revocations;
 mod switches;
 
-use super::commands::repeat;
 use super::contents::check_equal;
 use super::outside::Trouble;
 use super::site::Site;
+use super::tier_store::TierStore;
 use super::wire::Wire;
 use crate::random::{Random, mix};
 use crate::whole::cluster::Cluster;
+use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::objects::equip;
@@ -26,13 +29,16 @@ use crate::whole::settings::Settings;
 use crate::whole::theme::Theme;
 use ends::{End, HOSTS};
 use history::History;
+use mirror::{Mirror, TIER_HOST, Webhook};
 use revocations::Revocation;
-use ringfort_admin_api::replication::LinkAction;
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_import::SourceClient;
+use ringfort_notify::WebhookClient;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use switches::Switch;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -53,8 +59,16 @@ enum Mode {
     BothWays,
     /// The second site's bucket stands by.
     Standby,
-    /// The second site follows the first, identities included.
+    /// The second site follows the first, identities included. The main bucket joins at rest.
     Site,
+    /// The same, but the main bucket follows from the start, and only the pair's own bucket is switched amid the faults.
+    Drill,
+}
+
+impl Mode {
+    fn pairs_sites(self) -> bool {
+        matches!(self, Self::Site | Self::Drill)
+    }
 }
 
 pub(super) struct Pair {
@@ -62,6 +76,15 @@ pub(super) struct Pair {
     mode: Mode,
     has_steady_clocks: bool,
     second: Arc<Site>,
+    webhook: Arc<Webhook>,
+    /// Whether the main bucket follows.
+    has_main: Cell<bool>,
+    /// `site create --version-deletes`.
+    sends_deletions: Cell<bool>,
+    was_promoted: Cell<bool>,
+    unfinished: Cell<Option<Switch>>,
+    /// The seed and the error of a round that has failed amid the faults.
+    failed_round: Cell<Option<(u64, String)>>,
     /// Clients stay away from a site that is being set up.
     is_linked: Cell<bool>,
     /// A side whose writer has fallen silent.
@@ -74,7 +97,7 @@ pub(super) struct Pair {
     revocations: RefCell<Vec<Revocation>>,
     /// The faults that the operator's rounds have brought about.
     faults: RefCell<Vec<Fault>>,
-    broken: RefCell<Option<(Promise, String)>>,
+    broken: RefCell<BTreeMap<Promise, String>>,
 }
 
 impl Pair {
@@ -84,11 +107,41 @@ impl Pair {
         let jumps = [Fault::ClockBeyond, Fault::ClocksFar, Fault::ClockSpike];
         let has_jumps = settings.faults.iter().any(|it| jumps.contains(it));
         let error_ms = random.pick(&[0, 0, HOUR_MS, -HOUR_MS, -72 * HOUR_MS]);
+        // Pairing enables versioning, which the main bucket's model must not meet by surprise.
+        let drill = if settings.has(Feature::Versions) {
+            Mode::Drill
+        } else {
+            Mode::Site
+        };
+        let mode = random.pick(&[
+            Mode::BothWays,
+            Mode::Standby,
+            Mode::Site,
+            Mode::Site,
+            drill,
+            drill,
+        ]);
+        // A deletion that the follower refuses would hold up the `--wait` of the main bucket's other link.
+        let has_other_link = mode == Mode::Drill && settings.has(Feature::Replication);
+        let webhook = Arc::<Webhook>::default();
+        let config = GatewayConfig {
+            source_client: SourceClient(Some(cluster.outside.clone())),
+            webhook_client: WebhookClient(Some(webhook.clone())),
+            replication_check_every: super::replication::CHECK_EVERY,
+            lifecycle_day: cluster.gateways.0[0].lock().config.lifecycle_day,
+            ..GatewayConfig::default()
+        };
         Self {
             seed,
-            mode: random.pick(&[Mode::BothWays, Mode::Standby, Mode::Site]),
+            mode,
             has_steady_clocks: !has_jumps && settings.theme != Theme::WrongDate,
-            second: Arc::new(Site::new("second", cluster).sending(cluster, error_ms)),
+            second: Arc::new(Site::new("second", cluster).configured(config, error_ms)),
+            webhook,
+            has_main: Cell::new(mode == Mode::Drill),
+            sends_deletions: Cell::new(random.chance(600) && !has_other_link),
+            was_promoted: Cell::new(false),
+            unfinished: Cell::new(None),
+            failed_round: Cell::new(None),
             is_linked: Cell::new(false),
             silent: Cell::new(None),
             history: RefCell::default(),
@@ -105,11 +158,11 @@ impl Pair {
         trace.note("pair", &[what.as_bytes()], || what.to_owned());
     }
 
-    /// Keeps the first broken promise.
+    /// Keeps the first breach of each promise.
     fn check(&self, promise: Promise, outcome: Result<(), String>) {
         promise.checked();
         if let Err(why) = outcome {
-            self.broken.borrow_mut().get_or_insert((promise, why));
+            self.broken.borrow_mut().entry(promise).or_insert(why);
         }
     }
 
@@ -160,7 +213,7 @@ impl Pair {
             self.move_clients(run, (old, new), random).await;
         }
         if let Some(key) = key {
-            self.revoke(run, old, key).await;
+            self.revoke(run, old, key).await?;
         }
         sleep(Duration::from_millis(random.between(0, 8_000))).await;
         let outage = Duration::from_millis(random.between(0, 12_000));
@@ -179,7 +232,7 @@ impl Pair {
             self.link(run).await
         } else if self.mode == Mode::BothWays {
             mending.await;
-            old.admins.change_link(BUCKET, LinkAction::Resync).await
+            Ok(())
         } else if is_promoted {
             let before = self.promote(run, old, new).await?;
             mending.await;
@@ -190,25 +243,47 @@ impl Pair {
         }
     }
 
-    async fn operate(&self, run: Run<'_>) -> Result<(), String> {
+    /// Stops at a round that fails. The cluster may need its own operator before it serves again.
+    async fn operate(&self, run: Run<'_>) {
         let mut random = Random::new(mix(self.seed ^ 1));
         for _ in 0..random.between(1, 3) {
-            self.round(run, &mut random).await?;
+            let seed = random.bits();
+            if let Err(why) = self.round(run, &mut Random::new(seed)).await {
+                Self::note(run, &format!("the round fails: {why}"));
+                return self.failed_round.set(Some((seed, why)));
+            }
         }
-        Ok(())
+    }
+
+    /// At rest, the command that has failed must work, and so must its whole round.
+    async fn repeat_failed_round(&self, run: Run<'_>) -> Result<(), String> {
+        let Some((seed, why)) = self.failed_round.take() else {
+            return Ok(());
+        };
+        if !self.is_linked.get() {
+            self.link(run).await?;
+        }
+        self.finish_switch(run).await?;
+        self.round(run, &mut Random::new(seed)).await?;
+        Exemption::RoundRepeated.excuses().then_some(()).ok_or(why)
+    }
+
+    fn report(&self, operated: Result<(), String>, report: &mut Report) {
+        let with_mode = |why: String| format!("{:?}: {why}", self.mode);
+        for (promise, why) in self.broken.take() {
+            report.check(promise, Err(with_mode(why)));
+        }
+        report.check(Promise::SwitchWorks, operated.map_err(with_mode));
     }
 
     /// Brings each site's versions to the other, and leaves the first as the primary.
     async fn converge(&self, run: Run<'_>) -> Result<(), String> {
-        Self::mend_line(run);
-        if !self.is_linked.get() {
-            self.link(run).await?;
-        }
+        Box::pin(self.repeat_failed_round(run)).await?;
         let [first, second] = &self.ends(run)?;
         if self.mode == Mode::BothWays {
             // What the second site sends can make the first one's labels change again.
             for end in [first, second, first] {
-                repeat(async || end.admins.status_and_wait(BUCKET).await).await?;
+                self.await_copy(end).await?;
             }
             return Ok(());
         }
@@ -216,7 +291,7 @@ impl Pair {
             self.hand_over(run, first, second).await?;
         }
         self.hand_over(run, second, first).await?;
-        repeat(async || first.admins.status_and_wait(BUCKET).await).await
+        self.await_copy(first).await
     }
 
     async fn compare(&self, run: Run<'_>) -> Result<(), String> {
@@ -252,10 +327,11 @@ impl Pair {
         let mut labelled = here.get(LABELLED).into_iter().flatten();
         let is_held = labelled.any(|it| it.object.as_ref().is_some_and(|it| it.has_hold));
         let history = self.history.borrow();
-        self.check(
-            Promise::SiteOrder,
-            history.check_order(self.has_steady_clocks),
-        );
+        let mut ordered = history.check_order(true);
+        if ordered.is_err() && !self.has_steady_clocks && Exemption::DatesAfterJump.excuses() {
+            ordered = history.check_order(false);
+        }
+        self.check(Promise::SiteOrder, ordered);
         self.check(
             Promise::SiteOrder,
             history.check_hold(is_held, [first.id, second.id]),
@@ -266,6 +342,7 @@ impl Pair {
 
 impl Part for Pair {
     fn configure(&self, config: &mut GatewayConfig) {
+        config.webhook_client = WebhookClient(Some(self.webhook.clone()));
         config.replication_check_every = super::replication::CHECK_EVERY;
     }
 
@@ -279,6 +356,9 @@ impl Part for Pair {
             let to_first = Wire::new(run.cluster.gateways.clone(), false);
             outside.open(HOSTS[0], Arc::new(to_first));
             outside.open(HOSTS[1], Arc::new(Wire::new(self.second.clone(), false)));
+            if self.mode.pairs_sites() && run.settings.has(Feature::Tiers) {
+                outside.open(TIER_HOST, TierStore::new(self.seed));
+            }
             outside.set_clock_error(HOSTS[1], error_ms);
             let first = self.end(run, 0)?;
             let mut bucket = first.bucket();
@@ -290,7 +370,7 @@ impl Part for Pair {
             bucket.put(UNDONE, ("good", 100), &[]).await?;
             let bad = bucket.put(UNDONE, ("bad", 100), &[]).await?;
             self.link(run).await?;
-            repeat(async || first.admins.status_and_wait(BUCKET).await).await?;
+            self.await_copy(&first).await?;
             bucket.delete_version(UNDONE, &bad).await
         })
     }
@@ -308,8 +388,7 @@ impl Part for Pair {
             };
             tokio::select! {
                 biased;
-                // The cluster may need an operator before it serves again. The check then repeats what has failed here.
-                operated = self.operate(run) => Self::note(run, &format!("{operated:?}")),
+                () = self.operate(run) => {}
                 () = clients => {}
             }
             Self::mend_line(run);
@@ -327,15 +406,27 @@ impl Part for Pair {
             if converged.is_ok() {
                 self.compare(run).await?;
             }
-            if let Some((promise, why)) = self.broken.take() {
-                report.check(promise, Err(format!("{:?}: {why}", self.mode)));
+            let has_converged = converged.is_ok();
+            self.report(converged, report);
+            if !(has_converged && self.mode.pairs_sites()) {
+                self.unlink(run).await?;
             }
-            report.check(
-                Promise::StoreReportClears,
-                converged.map_err(|why| format!("{:?}: {why}", self.mode)),
-            );
-            self.unlink(run).await?;
             release_hold(run, &self.end(run, 0)?).await
+        })
+    }
+
+    fn disrupts_alone(&self) -> bool {
+        self.mode.pairs_sites()
+    }
+
+    fn disrupt<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            if !self.mode.pairs_sites() {
+                return Ok(());
+            }
+            let operated = Box::pin(Mirror::new(self, run)?.run()).await;
+            self.report(operated, report);
+            self.unlink(run).await
         })
     }
 }

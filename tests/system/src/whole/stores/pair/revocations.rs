@@ -19,19 +19,7 @@ pub(super) struct Revocation {
 impl Pair {
     /// Creates a key at the leader, and waits until the follower has it.
     pub(super) async fn grant(leader: &End, follower: &End) -> Result<String, String> {
-        let request = || PostKey {
-            body: CreateKey {
-                name: "passing".to_owned(),
-                role: KeyRole::ReadOnly,
-                buckets: None,
-                owner: None,
-                access_key: None,
-                secret_key: None,
-                user: None,
-                expires_ms: None,
-                policy: None,
-            },
-        };
+        let request = || PostKey { body: new_key() };
         let key = leader.admins.insist(request).await?.access_key;
         let has_arrived = async || match has(&follower.admins.call(GetKeys {}).await?, &key) {
             true => Ok(()),
@@ -41,19 +29,29 @@ impl Pair {
         Ok(key)
     }
 
-    /// Tries once: a repetition could not tell whether an earlier attempt had worked.
-    pub(super) async fn revoke(&self, run: Run<'_>, leader: &End, key: String) {
-        if leader
-            .admins
-            .call(DeleteKey { id: key.clone() })
-            .await
-            .is_ok()
-        {
+    /// Only an acknowledged deletion promises anything. One whose answer is lost may have worked, and cannot be repeated then.
+    pub(super) async fn revoke(
+        &self,
+        run: Run<'_>,
+        leader: &End,
+        key: String,
+    ) -> Result<(), String> {
+        let attempt = async || {
+            let Err(why) = leader.admins.call(DeleteKey { id: key.clone() }).await else {
+                return Ok(true);
+            };
+            match has(&leader.admins.call(GetKeys {}).await?, &key) {
+                true => Err(why),
+                false => Ok(false),
+            }
+        };
+        if repeat(attempt).await? {
             let (site, at) = (leader.id, run.clients.stamp());
             let revocation = Revocation { key, site, at };
             Self::note(run, &format!("{revocation:?}"));
             self.revocations.borrow_mut().push(revocation);
         }
+        Ok(())
     }
 
     /// `end` has none of the keys that `site` had revoked before a moment.
@@ -62,13 +60,27 @@ impl Pair {
         due.retain(|it| it.site == site && it.at < before);
         if !due.is_empty()
             && let Ok(keys) = end.admins.call(GetKeys {}).await
-            && let Some(alive) = due.iter().find(|it| has(&keys, &it.key))
         {
-            self.check(
-                Promise::RevocationLasts,
-                Err(format!("site {} has the key of {alive:?}", end.id)),
-            );
+            let alive = due.iter().find(|it| has(&keys, &it.key));
+            let gone = alive.map_or(Ok(()), |it| {
+                Err(format!("site {} has the key of {it:?}", end.id))
+            });
+            self.check(Promise::RevocationLasts, gone);
         }
+    }
+}
+
+pub(super) fn new_key() -> CreateKey {
+    CreateKey {
+        name: "passing".to_owned(),
+        role: KeyRole::ReadOnly,
+        buckets: None,
+        owner: None,
+        access_key: None,
+        secret_key: None,
+        user: None,
+        expires_ms: None,
+        policy: None,
     }
 }
 

@@ -3,36 +3,46 @@
 use super::ends::End;
 use super::history::Ack;
 use super::{BUCKET, Pair};
+use crate::whole::exemption::Exemption;
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::stores::commands::repeat;
 use ringfort_admin_api::failover::{
-    BucketRoleInfo, BucketRoleKind, GetBucketRoles, HandoverOutcome, PostHandover, PostPromotion,
-    PostUnsentKept, PostUnsentPage, UnsentRequest,
+    BucketRoleInfo, BucketRoleKind, GetBucketRoles, PostPromotion, PostUnsentKept,
 };
 use std::collections::BTreeSet;
 
 /// How far the clocks of one site's machines may be from its clients', in milliseconds.
 const CLOCK_MARGIN_MS: u64 = 1_000;
 
+/// A command that changes roles, with the side that is to lose the lead.
+#[derive(Clone, Copy)]
+pub(super) enum Switch {
+    Planned(usize),
+    Forced(usize),
+}
+
 impl Pair {
+    /// Repeats the switch that has failed, if one has.
+    pub(super) async fn finish_switch(&self, run: Run<'_>) -> Result<(), String> {
+        let ends = self.ends(run)?;
+        match self.unfinished.get() {
+            Some(Switch::Planned(old)) => self.hand_over(run, &ends[old], &ends[1 - old]).await,
+            Some(Switch::Forced(old)) => self
+                .promote(run, &ends[old], &ends[1 - old])
+                .await
+                .map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// `ringfort replication failover`: the new primary has every version that the old one has acknowledged.
     pub(super) async fn hand_over(&self, run: Run<'_>, old: &End, new: &End) -> Result<(), String> {
         Self::note(run, &format!("site {} hands over", old.id));
         self.refuses_since[new.side].set(None);
-        let attempt = async || {
-            let handover = old
-                .admins
-                .call(PostHandover {
-                    body: self.change(),
-                })
-                .await?;
-            match handover.outcome {
-                HandoverOutcome::Done => Ok(()),
-                _ => Err(format!("the switch does not end: {handover:?}")),
-            }
-        };
-        repeat(attempt).await?;
+        self.unfinished.set(Some(Switch::Planned(old.side)));
+        repeat(async || old.hand_over(self.change()).await).await?;
+        self.unfinished.set(None);
         self.refuses_since[old.side].set(Some(run.clients.stamp()));
         let lacking = self.lacking(old, new, |_, _| true).await?;
         self.check(
@@ -50,18 +60,27 @@ impl Pair {
         new: &End,
     ) -> Result<BTreeSet<String>, String> {
         self.refuses_since[new.side].set(None);
+        self.unfinished.set(Some(Switch::Forced(old.side)));
+        self.was_promoted.set(true);
         let promoted = new
             .admins
             .insist(|| PostPromotion {
                 body: self.change(),
             })
             .await?;
+        self.unfinished.set(None);
         Self::note(run, &format!("site {} is promoted: {promoted:?}", new.id));
         let role = promoted.roles.iter().find(|it| it.bucket == BUCKET);
         let promised_ms = role.and_then(|it| it.complete_before_ms);
-        if let Some(promised_ms) = promised_ms.filter(|_| self.has_steady_clocks) {
+        if let Some(promised_ms) = promised_ms {
             let is_promised = |_: &str, ack: &Ack| ack.at_ms + CLOCK_MARGIN_MS < promised_ms;
-            let lacking = self.lacking(old, new, is_promised).await?;
+            let mut lacking = self.lacking(old, new, is_promised).await?;
+            if lacking.is_err()
+                && !self.has_steady_clocks
+                && Exemption::PromotionAfterJump.excuses()
+            {
+                lacking = Ok(());
+            }
             self.check(
                 Promise::SwitchComplete,
                 lacking.map_err(|why| format!("it promises {promised_ms}, but {why}")),
@@ -123,29 +142,17 @@ impl Pair {
     }
 
     async fn keep_unsent(&self, run: Run<'_>, deposed: &End) -> Result<(), String> {
-        let mut body = UnsentRequest::default();
-        loop {
-            let request = PostUnsentPage {
-                bucket: BUCKET.to_owned(),
-                body: body.clone(),
-            };
-            let page = deposed.admins.call(request).await?;
-            Self::note(
-                run,
-                &format!("site {} never sent {:?}", deposed.id, page.changes),
-            );
-            let ids = page.changes.into_iter().map(|it| it.version_id);
-            self.reported.borrow_mut().extend(ids);
-            body.after = page.next;
-            if body.after.is_none() {
-                let bucket = BUCKET.to_owned();
-                return deposed
-                    .admins
-                    .call(PostUnsentKept { bucket })
-                    .await
-                    .map(drop);
-            }
-        }
+        let changes = deposed.unsent(BUCKET, false).await?;
+        Self::note(run, &format!("site {} never sent {changes:?}", deposed.id));
+        self.reported
+            .borrow_mut()
+            .extend(changes.into_iter().map(|it| it.version_id));
+        let bucket = BUCKET.to_owned();
+        deposed
+            .admins
+            .call(PostUnsentKept { bucket })
+            .await
+            .map(drop)
     }
 
     /// Fails inside if `to` lacks a version that `from` has acknowledged, and that `is_owed` selects.

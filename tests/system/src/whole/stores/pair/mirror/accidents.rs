@@ -1,0 +1,160 @@
+//! A promotion while the line is down, and a rollback of the second site, each with the steps that the guide gives.
+
+use super::super::Pair;
+use super::super::ends::HOSTS;
+use super::identities::{USER_ITEM, user};
+use super::remedies::{BY_LOCK, BY_SNAPSHOT};
+use super::view::{Aspect, Question, View};
+use super::{Mirror, whole_site};
+use crate::whole::exemption::Exemption;
+use crate::whole::objects::MAIN;
+use crate::whole::promise::Promise;
+use crate::whole::stores::commands::repeat;
+use crate::whole::stores::outside::Trouble;
+use ringfort_admin_api::failover::{
+    BucketRoleKind, GetBucketRoles, PostPromotion, PostUnsentKept, UnsentKind,
+};
+use ringfort_admin_api::message::DeleteKey;
+use ringfort_admin_api::site::{DeleteSite, SiteDifferenceKind};
+use std::collections::BTreeSet;
+
+impl Mirror<'_> {
+    pub(super) async fn outage(&mut self) -> Result<(), String> {
+        for host in HOSTS {
+            self.run
+                .cluster
+                .outside
+                .set_trouble(host, Some(Trouble::RefusesConnections));
+        }
+        self.act().await?;
+        self.promote().await?;
+        let (old, taken_over) = (user(self.follower()).await?, user(self.leader()).await?);
+        self.act().await?;
+        Pair::mend_line(self.run);
+        self.may_retry = true;
+
+        let listed = self.leader().sync_site(false).await?.differences;
+        let new = user(self.leader()).await?;
+        if old.is_disabled && !taken_over.is_disabled {
+            Promise::RevocationLasts.checked();
+            if !new.is_disabled && listed.iter().all(|it| it.name != USER_ITEM) {
+                let cause = (new != taken_over).then_some(Exemption::RevocationOverwritten);
+                self.fail(
+                    Promise::RevocationLasts,
+                    cause,
+                    format!("a disabled user works, and is not among {listed:?}"),
+                );
+            }
+        }
+        self.undo_unsent_items().await?;
+        self.settle_unsent().await
+    }
+
+    /// The second site returns to an image of its machine, whether it leads or follows.
+    pub(super) async fn rollback(&mut self) -> Result<(), String> {
+        self.check_follower().await?;
+        let (image, lacks) = (self.pair.second.image()?, self.lacks.clone());
+        self.act().await?;
+        let erased = self.erased.clone();
+        self.check_follower().await?;
+        let before = View::read(&self.ends[1], &[]).await?;
+        self.note("the second site is rolled back");
+        self.pair.second.restore(image)?;
+        let after = View::read(&self.ends[1], &[]).await?;
+        let undone = before.diff(&after).into_iter().map(|it| it.question);
+        let has_led = self.leader == 1;
+        self.causes.rolled_back.extend(undone.filter(|it| match it {
+            Question::Version(name, Aspect::Listed) => has_led && before.has(name),
+            _ => true,
+        }));
+        self.causes.kept.extend(erased);
+        (self.lacks, self.may_retry, self.may_resync) = (lacks, true, true);
+
+        if has_led {
+            self.promote().await?;
+        }
+        self.follower().admins.insist(|| DeleteSite {}).await?;
+        self.pair.follow(self.leader(), self.follower()).await?;
+        self.settle_unsent().await
+    }
+
+    async fn promote(&mut self) -> Result<(), String> {
+        self.follower()
+            .admins
+            .insist(|| PostPromotion { body: whole_site() })
+            .await?;
+        self.change_leader();
+        self.note("is promoted");
+        self.causes.kept.extend(self.erased.drain(..));
+        Ok(())
+    }
+
+    /// After a promotion, the operator gives up the identities and settings that the old leader never sent.
+    pub(super) async fn undo_unsent_items(&self) -> Result<(), String> {
+        for listed in self.leader().sync_site(false).await?.differences {
+            if listed.kind == SiteDifferenceKind::Own
+                && let Some(id) = listed.name.strip_prefix("key/")
+            {
+                self.follower()
+                    .admins
+                    .insist(|| DeleteKey { id: id.to_owned() })
+                    .await?;
+            }
+        }
+        self.leader().sync_site(true).await.map(drop)
+    }
+
+    /// Discards or keeps what the follower never sent.
+    async fn settle_unsent(&mut self) -> Result<(), String> {
+        let (follower, discards) = (&self.ends[1 - self.leader], self.random.chance(600));
+        let roles = repeat(async || {
+            let roles = follower.admins.call(GetBucketRoles {}).await?.roles;
+            let demoted = roles.iter().filter(|it| {
+                matches!(it.role, BucketRoleKind::Deposed | BucketRoleKind::Secondary)
+            });
+            match demoted.count() == 2 {
+                true => Ok(roles),
+                false => Err(format!("the old leader does not yield: {roles:?}")),
+            }
+        })
+        .await?;
+        // An older change that stays keeps all later ones of its key.
+        let mut held_keys = BTreeSet::new();
+        for change in repeat(async || follower.unsent(MAIN, discards).await).await? {
+            self.note(&format!("discards: {discards}, {change:?}"));
+            if let Some(why) = &change.error
+                && held_keys.insert(change.key.clone())
+                && !why.contains(BY_LOCK)
+            {
+                let cause = why
+                    .contains(BY_SNAPSHOT)
+                    .then_some(Exemption::SnapshotBlocksDiscard);
+                self.fail(
+                    Promise::SwitchWorks,
+                    cause,
+                    format!("cannot discard {change:?}"),
+                );
+            }
+            let staying: &[Aspect] = match change.kind {
+                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention],
+                _ if discards && change.error.is_none() => &[],
+                UnsentKind::Object | UnsentKind::DeleteMarker => &[Aspect::Listed],
+            };
+            let name = (change.key, change.version_id);
+            self.causes.unsent.extend(
+                staying
+                    .iter()
+                    .map(|it| Question::Version(name.clone(), *it)),
+            );
+        }
+        for role in roles {
+            follower
+                .admins
+                .insist(|| PostUnsentKept {
+                    bucket: role.bucket.clone(),
+                })
+                .await?;
+        }
+        Ok(())
+    }
+}

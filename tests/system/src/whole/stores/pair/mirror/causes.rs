@@ -1,0 +1,158 @@
+//! Names the cause of a difference between the two sites, from what has happened to them. Pure.
+
+use super::provisions::Provision;
+use super::view::{Aspect, Difference, Question, VersionName, View};
+use crate::whole::exemption::Exemption;
+use crate::whole::feature::{Feature, Features};
+use crate::whole::objects::TIER;
+use std::collections::BTreeSet;
+
+/// Lifecycle rules remove versions only below these.
+const EXPIRING: [&str; 2] = ["brief/", "thin/"];
+/// Clients ask for retentions that end within seconds, or from this year on.
+pub(super) const FAR_YEAR: &str = "2099";
+
+/// What has happened that can make the sites differ.
+#[derive(Default)]
+pub(super) struct Causes {
+    pub(super) features: Features,
+    /// Versions whose deletion for good was not owed to the other site.
+    pub(super) kept: BTreeSet<VersionName>,
+    /// What a deposed site never sent, and still has. The next planned switch sends it.
+    pub(super) unsent: BTreeSet<Question>,
+    /// The second site's own versions, and all labels, that a rollback has taken from it.
+    pub(super) rolled_back: BTreeSet<Question>,
+    /// What the second site lacked when it took the lead.
+    pub(super) lacked: BTreeSet<Provision>,
+}
+
+impl Causes {
+    pub(super) fn may_expire(&self, key: &str) -> bool {
+        self.features.contains(&Feature::Lifecycle) && EXPIRING.iter().any(|it| key.starts_with(it))
+    }
+
+    /// `None`: nothing explains it.
+    pub(super) fn explain(&self, difference: &Difference, views: [&View; 2]) -> Option<Exemption> {
+        let Difference { question, answers } = difference;
+        let mentions = |text: &str| answers.iter().any(|it| it.contains(text));
+        let (name, aspect) = match question {
+            Question::Version(name, aspect) => (name, aspect),
+            Question::Current(key) => return self.explain_current(key, views),
+            Question::Setting(_) => {
+                let is_refused = self.lacked.iter().any(|it| mentions(it.name()));
+                return is_refused.then_some(Exemption::SwitchDropsSetting);
+            }
+            Question::Identities | Question::Key(_) | Question::Access(_) | Question::Order(_) => {
+                return None;
+            }
+        };
+        // The view that alone has an answer.
+        let only = answers
+            .iter()
+            .position(String::is_empty)
+            .map(|at| views[1 - at]);
+        match aspect {
+            Aspect::Listed => only.and_then(|_| self.explain_absence(name)),
+            Aspect::Content => None,
+            Aspect::Retention if is_locked_on_arrival(name, answers, views) => {
+                Some(Exemption::ReplicaLockedAgain)
+            }
+            Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
+            Aspect::Acl => mentions("AllUsers").then_some(Exemption::AclStaysBehind),
+            Aspect::Encryption if only?.replicas.contains(name) => {
+                Some(Exemption::ReplicaEncrypted)
+            }
+            Aspect::Encryption => self
+                .features
+                .contains(&Feature::Rewrites)
+                .then_some(Exemption::RewriteStaysLocal),
+            Aspect::Place => mentions(TIER).then_some(Exemption::RulesRunApart),
+            // The header follows from the rules, and from whether the version is current.
+            Aspect::Expiry => only
+                .filter(|_| self.may_expire(&name.0))
+                .map(|_| Exemption::RulesRunApart),
+        }
+    }
+
+    /// A key shows something else only if one site lacks the other's newest version, and each such version needs its cause.
+    fn explain_current(&self, key: &str, views: [&View; 2]) -> Option<Exemption> {
+        let mut cause = self.may_expire(key).then_some(Exemption::RulesRunApart);
+        for id in views.iter().filter_map(|it| it.history(key).last()) {
+            let name = (key.to_owned(), id.clone());
+            if !views.iter().all(|it| it.has(&name)) {
+                cause = Some(self.explain_shown(&name)?);
+            }
+        }
+        cause
+    }
+
+    /// Why only one site has a version that is the newest there.
+    pub(super) fn explain_shown(&self, name: &VersionName) -> Option<Exemption> {
+        match self.explain_absence(name)? {
+            Exemption::OlderCopyKept => Some(Exemption::KeptCopyShows),
+            cause => Some(cause),
+        }
+    }
+
+    /// Why only one site has a version.
+    pub(super) fn explain_absence(&self, name: &VersionName) -> Option<Exemption> {
+        let kept = self.kept.contains(name).then_some(Exemption::OlderCopyKept);
+        kept.or(self.explain_unsent(&Question::Version(name.clone(), Aspect::Listed)))
+            .or(self.may_expire(&name.0).then_some(Exemption::RulesRunApart))
+    }
+
+    fn explain_unsent(&self, question: &Question) -> Option<Exemption> {
+        let unsent = self
+            .unsent
+            .contains(question)
+            .then_some(Exemption::UnsentKept);
+        unsent.or(self
+            .rolled_back
+            .contains(question)
+            .then_some(Exemption::RollbackLosesWrites))
+    }
+}
+
+/// Whether a replica has the longer retention, and its date is one that only a default of a day gives.
+fn is_locked_on_arrival(name: &VersionName, answers: &[String; 2], views: [&View; 2]) -> bool {
+    const DAY: std::ops::RangeTo<usize> = .."2027-01-01".len();
+    let dates = answers
+        .each_ref()
+        .map(|it| it.rsplit(' ').next().unwrap_or_default());
+    let longer = usize::from(dates[1] > dates[0]);
+    let written = views[longer].answer(&Question::Version(name.clone(), Aspect::Listed));
+    views[longer].replicas.contains(name)
+        && dates[longer].get(DAY) > written.get(DAY)
+        && dates[longer] < FAR_YEAR
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Exemption::{KeptCopyShows, OlderCopyKept};
+
+    #[test]
+    fn a_kept_copy_explains_only_itself() {
+        let causes = Causes {
+            kept: [("key".to_owned(), "kept".to_owned())].into(),
+            ..Causes::default()
+        };
+        let before = View::of_key("key", &["a", "b"]);
+        let explain = |ids: &[&str]| -> Vec<_> {
+            let after = View::of_key("key", ids);
+            let differences = before.diff(&after);
+            differences
+                .iter()
+                .map(|it| causes.explain(it, [&before, &after]))
+                .collect()
+        };
+        assert!(explain(&["a", "b"]).is_empty());
+        assert_eq!(explain(&["a", "kept", "b"]), [Some(OlderCopyKept)]);
+        assert_eq!(
+            explain(&["a", "b", "kept"]),
+            [Some(OlderCopyKept), Some(KeptCopyShows)]
+        );
+        assert_eq!(explain(&["a", "kept"]), [None, Some(OlderCopyKept), None]);
+        assert_eq!(explain(&["b", "a"]), [None, None]);
+    }
+}

@@ -1,0 +1,325 @@
+//! A pair is a mirror: after a planned switch, clients read what they read before.
+//!
+//! It begins when the main bucket's model has had its checks, and goes on with the same keys. Clients and operators act, and the
+//! sites switch or have an accident, all in a drawn order.
+//!
+//! - `actions`, `identities`: what changes; `provisions`: what the second site may lack; `webhook`: who hears of it;
+//! - `accidents`: promotions and rollbacks; `remedies`: what an operator does about a link that is stuck;
+//! - `view`: what clients read; `causes`: why that may differ.
+
+mod accidents;
+mod actions;
+mod causes;
+mod identities;
+mod provisions;
+mod remedies;
+mod view;
+mod webhook;
+
+pub(super) use provisions::{Provision, TIER_HOST};
+pub(super) use webhook::Webhook;
+
+use super::Pair;
+use super::ends::End;
+use crate::clients::cluster::AccessKey;
+use crate::random::{Random, mix};
+use crate::whole::exemption::Exemption;
+use crate::whole::feature::Feature;
+use crate::whole::objects::MAIN;
+use crate::whole::part::Run;
+use crate::whole::promise::Promise;
+use crate::whole::stores::commands::repeat;
+use crate::whole::stores::contents::Contents;
+use causes::Causes;
+use ringfort_admin_api::failover::RoleChange;
+use ringfort_admin_api::replication::{GetLinks, LinkAction};
+use ringfort_admin_api::site::SITE_REMOTE;
+use std::collections::{BTreeMap, BTreeSet};
+use view::{VersionName, View};
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Switch,
+    Outage,
+    Rollback,
+}
+
+pub(super) struct Mirror<'a> {
+    pair: &'a Pair,
+    run: Run<'a>,
+    random: Random,
+    ends: [End; 2],
+    /// A side.
+    leader: usize,
+    /// Whether both sites have the main bucket.
+    is_following: bool,
+    /// What the second site has not defined.
+    lacks: BTreeSet<Provision>,
+    causes: Causes,
+    /// What clients have deleted for good since the follower was last checked.
+    erased: Vec<VersionName>,
+    /// The side that has written each object, by its id. All earlier ones are the first site's.
+    writers: BTreeMap<String, usize>,
+    keys: Vec<AccessKey>,
+    /// Whether a fault may have failed keys since the follower last caught up.
+    may_retry: bool,
+    /// Whether the follower has lost versions since then.
+    may_resync: bool,
+}
+
+impl<'a> Mirror<'a> {
+    pub(super) fn new(pair: &'a Pair, run: Run<'a>) -> Result<Self, String> {
+        Ok(Self {
+            pair,
+            run,
+            random: Random::new(mix(pair.seed ^ 6)),
+            ends: pair.ends(run)?,
+            leader: 0,
+            is_following: false,
+            lacks: BTreeSet::new(),
+            causes: Causes {
+                features: run.settings.features.clone(),
+                ..Causes::default()
+            },
+            erased: Vec::new(),
+            writers: BTreeMap::new(),
+            keys: Vec::new(),
+            may_retry: true,
+            may_resync: false,
+        })
+    }
+
+    /// Leaves the first site as the leader. An error is that of an operator's command.
+    pub(super) async fn run(mut self) -> Result<(), String> {
+        Box::pin(self.begin()).await?;
+        for _ in 0..self.random.between(1, 3) {
+            self.act().await?;
+            let event =
+                self.random
+                    .pick(&[Event::Switch, Event::Outage, Event::Outage, Event::Rollback]);
+            self.note(&format!("{event:?}"));
+            match event {
+                Event::Switch => {}
+                Event::Outage => Box::pin(self.outage()).await?,
+                Event::Rollback => Box::pin(self.rollback()).await?,
+            }
+            Box::pin(self.switch()).await?;
+        }
+        if self.leader == 1 {
+            self.act().await?;
+            Box::pin(self.switch()).await?;
+        }
+        self.check_announcements();
+        self.set("notification", actions::document("notification", false, 0))
+            .await?;
+        remedies::drop_snapshots(self.leader()).await
+    }
+
+    async fn begin(&mut self) -> Result<(), String> {
+        const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+        // A third site has none of the keys that clients are about to use.
+        let admins = &self.leader().admins;
+        for link in admins.insist(|| GetLinks {}).await?.links {
+            if link.remote != SITE_REMOTE {
+                admins
+                    .change_link_to(&link.bucket, &link.remote, LinkAction::Remove)
+                    .await?;
+            }
+        }
+        if self.pair.was_promoted.get() {
+            self.undo_unsent_items().await?;
+        }
+        self.provide().await?;
+        self.set("ownershipControls", Some(WITH_ACLS.to_owned()))
+            .await?;
+        self.create_user().await?;
+        self.act().await?;
+        if !self.pair.has_main.replace(true) {
+            self.erased.clear();
+            self.pair.put_site(self.leader(), None).await?;
+        }
+        self.is_following = true;
+        self.check_follower().await?;
+        if !self.pair.sends_deletions.get() {
+            // The model's clients have deleted these.
+            let here = names(&self.leader().main().listing().await?);
+            let there = names(&self.follower().main().listing().await?);
+            let kept: Vec<_> = there
+                .difference(&here)
+                .filter(|it| !self.causes.may_expire(&it.0))
+                .cloned()
+                .collect();
+            self.causes.kept.extend(kept);
+        }
+        if self.random.chance(500) {
+            self.act().await?;
+            self.switch().await?;
+        }
+        Ok(())
+    }
+
+    async fn provide(&mut self) -> Result<(), String> {
+        let mut needed = vec![Provision::KmsKey, Provision::Target];
+        for provision in &needed {
+            provision.define(&self.ends[0]).await?;
+        }
+        needed.extend(
+            (self.has(Feature::Tiers) && !self.pair.has_main.get()).then_some(Provision::Tier),
+        );
+        for provision in needed {
+            if self.random.chance(650) {
+                provision.define(&self.ends[1]).await?;
+            } else {
+                self.lacks.insert(provision);
+            }
+        }
+        self.note(&format!("the second site lacks {:?}", self.lacks));
+        Ok(())
+    }
+
+    /// `ringfort replication failover --all`, between two views.
+    async fn switch(&mut self) -> Result<(), String> {
+        // Otherwise the switch itself has to send the last changes.
+        if self.random.chance(600) {
+            self.check_follower().await?;
+        }
+        let before = View::read(self.leader(), &self.keys).await?;
+        self.note("hands over");
+        repeat(async || match self.leader().hand_over(whole_site()).await {
+            Ok(()) => Ok(()),
+            Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
+        })
+        .await?;
+        self.check_erased().await?;
+        self.change_leader();
+        (self.may_retry, self.may_resync) = (false, false);
+        let after = View::read(self.leader(), &self.keys).await?;
+        Promise::SwitchInvisible.checked();
+        for difference in before.diff(&after) {
+            let cause = self.causes.explain(&difference, [&before, &after]);
+            self.fail(Promise::SwitchInvisible, cause, format!("{difference:?}"));
+        }
+        if !std::mem::take(&mut self.causes.unsent).is_empty() {
+            self.catch_up().await?;
+        }
+        Ok(())
+    }
+
+    fn change_leader(&mut self) {
+        self.leader = 1 - self.leader;
+        if self.leader == 1 {
+            self.causes.lacked.extend(&self.lacks);
+        }
+    }
+
+    /// Once it has caught up, the follower shows no object that had expired at the leader.
+    async fn check_follower(&mut self) -> Result<(), String> {
+        let here = self.leader().main().listing().await?;
+        self.catch_up().await?;
+        self.check_erased().await?;
+        for (key, mut entries) in self.follower().main().listing().await? {
+            let newest = here.get(&key).and_then(|it| it.last());
+            let (Some(marker), Some(shown)) =
+                (newest.filter(|it| it.object.is_none()), entries.pop())
+            else {
+                continue;
+            };
+            Promise::FollowerMirrors.checked();
+            let is_covered = here[&key]
+                .iter()
+                .rev()
+                .nth(1)
+                .is_some_and(|it| it.id == shown.id);
+            let lacked = self
+                .causes
+                .explain_absence(&(key.clone(), marker.id.clone()));
+            if shown.object.is_some() && is_covered && lacked == Some(Exemption::RulesRunApart) {
+                let cause = (self.writer_of(&shown.id) != self.leader)
+                    .then_some(Exemption::ExpiryStaysAtLeader);
+                self.fail(
+                    Promise::FollowerMirrors,
+                    cause,
+                    format!("{key} {} has expired only at the leader", shown.id),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// A follower that has caught up has lost what clients have deleted for good, if the pair is set up that way.
+    async fn check_erased(&mut self) -> Result<(), String> {
+        let erased = std::mem::take(&mut self.erased);
+        if !self.pair.sends_deletions.get() {
+            self.causes.kept.extend(erased);
+        } else if !erased.is_empty() {
+            Promise::FollowerMirrors.checked();
+            let there = names(&self.follower().main().listing().await?);
+            for name in erased.iter().filter(|it| there.contains(*it)) {
+                self.fail(
+                    Promise::FollowerMirrors,
+                    None,
+                    format!("the follower still has {name:?}"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_announcements(&self) {
+        for (id, side) in self.pair.webhook.announced.lock().iter() {
+            Promise::FollowerMirrors.checked();
+            if self.writer_of(id) != *side {
+                self.excuse(
+                    Exemption::ReplicaAnnounced,
+                    format!("side {side} has announced the replica {id}"),
+                );
+            }
+        }
+    }
+
+    fn writer_of(&self, id: &str) -> usize {
+        self.writers.get(id).copied().unwrap_or(0)
+    }
+
+    /// Breaks a promise, unless the cause is known and excused.
+    fn fail(&self, promise: Promise, cause: Option<Exemption>, why: String) {
+        self.note(&format!("{cause:?}: {why}"));
+        if !cause.is_some_and(Exemption::excuses) {
+            self.pair.check(promise, Err(why));
+        }
+    }
+
+    fn excuse(&self, cause: Exemption, why: String) {
+        self.fail(cause.promise(), Some(cause), why);
+    }
+
+    fn leader(&self) -> &End {
+        &self.ends[self.leader]
+    }
+
+    fn follower(&self) -> &End {
+        &self.ends[1 - self.leader]
+    }
+
+    fn has(&self, feature: Feature) -> bool {
+        self.run.settings.has(feature)
+    }
+
+    fn note(&self, what: &str) {
+        Pair::note(self.run, &format!("{MAIN} at {}: {what}", self.leader));
+    }
+}
+
+fn whole_site() -> RoleChange {
+    RoleChange {
+        all: true,
+        ..RoleChange::default()
+    }
+}
+
+fn names(contents: &Contents) -> BTreeSet<VersionName> {
+    let named = contents
+        .iter()
+        .flat_map(|(key, entries)| entries.iter().map(move |it| (key.clone(), it.id.clone())));
+    named.collect()
+}

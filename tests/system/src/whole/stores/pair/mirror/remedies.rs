@@ -1,0 +1,166 @@
+//! Waits for the follower. An operator removes an obstacle only if it is known what has put it there.
+
+use super::super::ends::End;
+use super::Mirror;
+use super::provisions::Provision;
+use crate::whole::exemption::Exemption;
+use crate::whole::feature::Feature;
+use crate::whole::objects::MAIN;
+use crate::whole::stores::commands::repeat;
+use ringfort_admin_api::replication::{
+    CompareRequest, Difference, DifferenceKind, GetBucketLinks, GetRetryQueue, LinkAction,
+    LinkInfo, LinkProblem, ParkedKeyInfo, PostComparison, RetryQueueQuery,
+};
+use ringfort_admin_api::site::SITE_REMOTE;
+use ringfort_admin_api::snapshot::{DeleteSnapshot, DeleteSnapshotSchedule, GetSnapshots};
+
+/// How a refused deletion names its reason.
+pub(super) const BY_SNAPSHOT: &str = "holds this version";
+pub(super) const BY_LOCK: &str = "protected by object lock";
+
+impl Mirror<'_> {
+    /// `site sync`, and `replication show --wait`.
+    pub(super) async fn catch_up(&mut self) -> Result<(), String> {
+        self.leader().sync_site(false).await?;
+        repeat(async || {
+            let waited = self.leader().admins.wait_for_link(MAIN, SITE_REMOTE).await;
+            if let Err(why) = &waited {
+                let seen = self.remove_obstacles().await?;
+                return Err(format!("{seen}; {why}"));
+            }
+            waited
+        })
+        .await?;
+        (self.may_retry, self.may_resync) = (false, false);
+        Ok(())
+    }
+
+    /// Returns what it has seen.
+    pub(super) async fn remove_obstacles(&mut self) -> Result<String, String> {
+        let admins = &self.leader().admins;
+        let mut links = admins
+            .call(GetBucketLinks {
+                bucket: MAIN.to_owned(),
+            })
+            .await?
+            .links;
+        let link = links.pop().ok_or("the main bucket has no link")?;
+        let query = RetryQueueQuery {
+            target: link.destination(),
+            after: None,
+        };
+        let failing = admins
+            .call(GetRetryQueue {
+                bucket: MAIN.to_owned(),
+                query,
+            })
+            .await?
+            .keys;
+        let mut is_mended = self.may_retry;
+        for key in &failing {
+            is_mended |= self.mend(key).await?;
+        }
+        if is_mended && !failing.is_empty() {
+            self.leader()
+                .admins
+                .change_link_to(MAIN, SITE_REMOTE, LinkAction::Retry)
+                .await?;
+        }
+        let mut faults = Vec::new();
+        if failing.is_empty()
+            && link.problems().contains(&LinkProblem::Faults)
+            && !link.is_mending()
+        {
+            faults = self.faults(&link).await?;
+            let has_expired = |it: &Difference| {
+                it.kind == DifferenceKind::Missing && self.causes.may_expire(&it.key)
+            };
+            let mut missing = faults
+                .iter()
+                .filter(|it| it.kind == DifferenceKind::Missing)
+                .peekable();
+            let is_by_rules = missing.peek().is_some() && missing.all(has_expired);
+            if self.may_resync || is_by_rules && Exemption::RulesRunApart.excuses() {
+                self.leader()
+                    .admins
+                    .change_link_to(MAIN, SITE_REMOTE, LinkAction::Resync)
+                    .await?;
+            }
+        }
+        let seen = format!("{:?} {failing:?} {faults:?}", link.problems());
+        self.note(&seen);
+        Ok(seen)
+    }
+
+    /// Returns whether the key's obstacle is gone.
+    async fn mend(&mut self, failing: &ParkedKeyInfo) -> Result<bool, String> {
+        let says = |text: &str| failing.error.contains(text);
+        if says(BY_SNAPSHOT) {
+            self.excuse(Exemption::SnapshotBlocksDeletion, format!("{failing:?}"));
+            drop_snapshots(self.follower()).await?;
+        } else if says(BY_LOCK) && self.has(Feature::Locks) {
+            self.excuse(Exemption::LockBlocksDeletion, format!("{failing:?}"));
+            // A follower accepts no release, so the pair has to keep its copies.
+            if self.pair.sends_deletions.replace(false) {
+                self.pair.put_site(self.leader(), None).await?;
+            }
+        } else if says(Provision::KmsKey.name()) {
+            if self.lacks.remove(&Provision::KmsKey) {
+                Provision::KmsKey.define(&self.ends[1]).await?;
+                self.leader().sync_site(false).await?;
+            }
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// `replication compare`.
+    async fn faults(&self, link: &LinkInfo) -> Result<Vec<Difference>, String> {
+        let mut body = CompareRequest {
+            target: link.destination(),
+            ..CompareRequest::default()
+        };
+        let mut faults = Vec::new();
+        loop {
+            let request = PostComparison {
+                bucket: MAIN.to_owned(),
+                body: body.clone(),
+            };
+            let page = self.leader().admins.call(request).await?;
+            faults.extend(
+                page.differences
+                    .into_iter()
+                    .filter(|it| it.kind != DifferenceKind::Extra),
+            );
+            body.after = page.next;
+            if body.after.is_none() {
+                return Ok(faults);
+            }
+        }
+    }
+}
+
+pub(super) async fn drop_snapshots(end: &End) -> Result<(), String> {
+    let name = || MAIN.to_owned();
+    repeat(async || {
+        end.admins
+            .call(DeleteSnapshotSchedule { name: name() })
+            .await?;
+        for info in end
+            .admins
+            .call(GetSnapshots { name: name() })
+            .await?
+            .snapshots
+        {
+            end.admins
+                .call(DeleteSnapshot {
+                    name: name(),
+                    snapshot: info.name,
+                })
+                .await?;
+        }
+        Ok(())
+    })
+    .await
+}
