@@ -211,7 +211,7 @@ findings! {
     ReplicationHandingOver = "replication-handing-over", RemoteCopy, [], "Wait.";
     /// Another site has taken over, and may lack changes that were made here.
     ReplicationUnsent = "replication-unsent", RemoteCopy, [], "List them with `ringfort replication unsent`, then keep or discard them.";
-    /// A bucket is the primary here, but another site claims a later term.
+    /// A bucket is the primary here, but a site for which there is no remote claims a later term.
     ReplicationTwoPrimaries = "replication-two-primaries", RemoteCopy, [],
         "Choose one, with `ringfort replication standby` or `ringfort replication promote`.";
     /// A secondary has not heard from its primary for 15 minutes.
@@ -256,7 +256,7 @@ findings! {
     SnapshotNotFinal = "snapshot-not-final", Snapshots, [Outage], "Bring back the nodes and disks that are away, or take them out.";
     /// A scheduled snapshot is more than 10 minutes late.
     SnapshotScheduleLate = "snapshot-schedule-late", Snapshots, [Any(QUORUM)], "Check that a gateway runs, and read `ringfort jobs --errors`.";
-    /// A schedule cannot take its next snapshot.
+    /// A schedule cannot take its next snapshot: the bucket has 256, or its versioning is suspended.
     SnapshotScheduleBlocked = "snapshot-schedule-blocked", Snapshots, [], "Remove the cause, or run `ringfort snapshot schedule delete`.";
     /// A recovery may have lost snapshots, so their versions are held.
     SnapshotRecoveryHold = "snapshot-recovery-hold", Snapshots, [], "Copy what you need, and run `ringfort snapshot release`.";

@@ -1,8 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 //! A healthy cluster of three nodes, and what is found when one thing is wrong with it.
 
+mod evidence;
 mod redundancy;
 mod report;
+mod table;
 
 use super::*;
 use crate::health::{
