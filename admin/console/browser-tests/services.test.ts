@@ -68,7 +68,7 @@ test("a key is created, exported, rotated and retired", async () => {
   await act("Rotate");
   await choose("master, generation 1", "Retire");
   await press("Retire", dialog());
-  await see(/use “Rewrap”.*select “Retire it even if something needs it”/, dialog());
+  await see(/use “Rewrap”.*With “Retire it even if something needs it”/, dialog());
   expect(await dialog().getByRole("alert").innerText()).not.toMatch(/ringfort|--/);
   await inspect("retire-refused");
 });

@@ -314,7 +314,7 @@ impl Link {
         let deletes_versions = deletes_versions(rules, &self.destination);
         if deletes_versions && !self.remote.definition.allows_version_deletes {
             return Err(ReplicationError::invalid(
-                "Deleting versions for good is replicated only if an operator allows it: ringfort remote create --replace --allow-version-deletes",
+                "Deleting versions for good is replicated only if an operator allows it: `ringfort remote create --replace --allow-version-deletes`",
             ));
         }
         if deletes_versions && !self.is_exact() {

@@ -9,7 +9,7 @@ export class ApiError extends Error {
     /** The S3 request, for "Why was this denied?". */
     readonly request?: { action: string; bucket: string; key?: string; "s3:prefix"?: string },
   ) {
-    super(inConsoleTerms(message));
+    super(inConsoleTerms(message, code));
   }
 }
 

@@ -7,6 +7,14 @@ test.each([
   ["give it up with `ringfort layout apply --out n$&`", "give it up with “Give up” on n$&"],
   ["AMQP needs --user and --password-file", "AMQP needs “User” and “Password”"],
   ["finish with `--allow-public 1a2b`", "finish with `1a2b` in “Codes that allow public access”"],
+  ["it exists: add --replace to change it", "it exists: select “Replace” to change it"],
+  ["or repeat `ringfort tier create GLACIER` with --replace", "or use “Replace” in the tier’s menu"],
+  ["the token is wrong: give --admin-token, or RINGFORT_ADMIN_TOKEN", "the token is wrong"],
+  ["ask a node (--admin-endpoint is its --admin-listen)", "ask a node"],
+  [
+    "run `ringfort kms rotate app`, with --force",
+    "use “Rotate” on the key app, with “The current generation is lost for good”",
+  ],
 ])("advice names the console's controls: %s", (message, expected) => {
   expect(inConsoleTerms(message)).toBe(expected);
   expect(inConsoleTerms(expected)).toBe(expected);
@@ -15,5 +23,12 @@ test.each([
 test.each([
   "run `ringfort unsafe-recover --give-up 1234`",
   "this process has no --vault-address",
-  'there is no target "a --user b", bucket my--topic, key --out.txt or node `jobs`',
+  'there is no target "a --user b", bucket my--topic, key --out.txt or node `jobs` or `constructor`',
 ])("names, and what only a terminal can do, stay: %s", (message) => expect(inConsoleTerms(message)).toBe(message));
+
+test("the code of a refusal decides what a flag means, whatever the sentence", () => {
+  for (const message of ["With --force, it goes", "try --force"]) {
+    expect(inConsoleTerms(message, "KmsKeyInUse")).toContain("“Retire it even if something needs it”");
+    expect(inConsoleTerms(message, "TierInUse")).toBe(message);
+  }
+});

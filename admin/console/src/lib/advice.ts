@@ -1,5 +1,6 @@
 // The server words its advice for the command line. This names the console's pages, buttons and fields instead. What the console
-// cannot do, such as changing a process's flags or `unsafe-recover`, stays as it is.
+// cannot do, such as changing a process's flags or `unsafe-recover`, stays as it is. Only commands, flags and the code of a refusal
+// count, so the server can reword the sentences around them.
 
 const control = (label: string, page: string) => `“${label}” under ${page}`;
 
@@ -36,10 +37,15 @@ const COMMANDS: [pattern: string, place: string][] = [
   ["(?:key|account) list", "the Accounts page"],
   ["key create --role admin", control("Create key", "Access keys")],
   ["key create --(?:account|owner)", control("Create account", "Accounts")],
+  ["bucket$", "an operator’s help"],
   ["key enable", "the Access keys page"],
   ["operator create", control("Create operator", "Operators")],
-  ["role(?: create)?$", control("Create role", "Roles")],
-  ["(target|tier|remote) create --replace", "“Replace” in the $1’s menu"],
+  ["role(?: create(?: --account)?)?$", control("Create role", "Roles")],
+  [
+    "remote create --replace --allow-version-deletes",
+    "“Replace” in the remote’s menu, with “Let rules delete versions there for good”",
+  ],
+  ["(target|tier|remote) create (?:\\S+ )?--replace", "“Replace” in the $1’s menu"],
   ["target create$", control("Create target", "Event targets")],
   ["target list", "the Event targets page"],
   ["tier list", "the Tiers page"],
@@ -62,85 +68,72 @@ const COMMANDS: [pattern: string, place: string][] = [
   ["site invite", "“Follow a site”"],
   ["site delete", "“End the pairing”"],
   ["import (?:show|report)", "the import’s page"],
+  ["import start$", "“Change the key or options”"],
   ["import sync", "“Copy the changes”"],
   ["(?:import )?finish --force", "“Switch even if items fail”"],
   ["import finish", control("Switch", "Moving in")],
   ["import cancel", "“Cancel the import”"],
+  ["--existing (keep|remove)", "$1 under “Users, keys and buckets that only this site has”"],
   ["--allow-deletions (\\S+)", "`$1` in “Codes that allow deletions”"],
   ["--allow-public (\\S+)", "`$1` in “Codes that allow public access”"],
 ];
 
-/** The labels of flags that mean the same in every message. */
+/** The labels of flags, and of an S3 operation that has no command. */
 const FLAGS: Record<string, string> = {
+  "--account": "Into the account",
   "--allow-deletions": "Codes that allow deletions",
   "--allow-public": "Codes that allow public access",
   "--bucket-export": "MinIO’s bucket export",
   "--drain": "Drain",
   "--exchange": "Exchange",
+  "--format": "Message format",
   "--iam-export": "MinIO’s IAM export",
+  "--name": "Name",
   "--no-identities": "Leave out users, groups and policies",
   "--opaque-etags": "The source’s ETags are not MD5 digests",
   "--out": "Give up",
   "--parallel": "Objects at once",
   "--password-file": "Password",
+  "--prefix": "Folder in it",
   "--rate": "Most to read per second",
+  "--replace": "Replace",
   "--routing-key": "Routing key",
   "--sasl-mechanism": "Password check",
+  "--skip-gateway-check": "Rotate even if a gateway lacks the new key",
   "--skip-test": "Never send it a test event",
   "--subject": "Subject",
   "--target-ca-file": "Certificate authority",
   "--topic": "Topic",
   "--user": "User",
+  PutBucketEncryption: "Settings › Encryption",
 };
 
-/** Advice whose meaning depends on its sentence. */
-const PHRASES: [string | RegExp, string][] = [
-  ["with PutBucketEncryption", "under Encryption in the bucket’s Settings"],
-  ["With --force, it is retired all the same", "To go ahead anyway, select “Retire it even if something needs it”"],
-  ["with --force if it is lost", "with “The current generation is lost for good” if it is lost"],
-  ["remove the rules first, or use --force", "remove the rules first, in the bucket’s Events tab"],
-  ["add --skip-gateway-check", "select “Rotate even if a gateway lacks the new key”"],
-  ["add --replace to change it", "choose another name, or “Replace” in its menu"],
-  [/for the user with --user \S+/, "on that user’s page"],
-  ["choose another --name", "choose another name"],
-  [": --password-file, or RINGFORT_TARGET_PASSWORD", ""],
-  [": give --admin-token, or RINGFORT_ADMIN_TOKEN", ""],
-  [" (--admin-endpoint is its --admin-listen)", ", in its own console"],
-  ["give --account or --all-accounts", "name some accounts or let every account use it"],
-  [/--account(?= must name)|(?<=import with )--account/, "“Into the account”"],
-  [/--format (minio|auto)/g, "the message format $1"],
-  [/--replicas (3 or 5)/, "$1 replicas"],
-  ["`ringfort layout show` no longer lists", "the Redundancy page no longer lists"],
-  ["repeat `ringfort import start`", "use “Change the key or options”"],
-  ["repeat the command with", "try again with"],
-  ["`ringfort site invite` prints", "“Follow a site” shows"],
-  ["as `--allow-public` says", "as you allowed"],
-  [": check --name, or begin with `ringfort import start`", ""],
-  [" or its first role (`ringfort role create --account`)", ""],
-  ["change it with `ringfort bucket`", "ask one to change it"],
-  ["goes into --prefix", "goes into “Folder in it”"],
-  ["name one with --to", "name one"],
-  [/repeat `ringfort (\w+) create \S+` with --replace/, "use “Replace” in the $1’s menu"],
-  [
-    ": ringfort remote create --replace --allow-version-deletes",
-    ": replace the remote, with “Let rules delete versions there for good”",
-  ],
-  ["or use --keep-buckets", "or keep its buckets"],
-  ["`--existing keep` or `--existing remove`", "“Users, keys and buckets that only this site has”"],
+/** What a flag or command means in a refusal with this code, or in a message that names this command. The first match wins. */
+const IN_CONTEXT: [context: string, name: string, place: string][] = [
+  ["KmsKeyInUse", "--force", "“Retire it even if something needs it”"],
+  ["kms rotate", "--force", "“The current generation is lost for good”"],
+  ["NoSuchImport", "import start", "the Moving in page"],
+  ["rewrite relocate", "layout show", "the Redundancy page"],
 ];
 
-/** A quoted name, a command with the verb before it, or a flag. */
-const TOKEN = /"(?:[^"\\]|\\.)*"|“[^”]*”|(\b[Rr]un )?`([^`]+)`|(?<=^|[ (])--[a-z-]+(?=$|[ ,;:)]|\.(?: |$))/g;
+/** An aside, or a last clause, on how a terminal passes an address or a secret. */
+const TERMINAL_ONLY = / \(--admin-endpoint [^)]*\)|: [^:"]*\bRINGFORT_(?:ADMIN_TOKEN|TARGET_PASSWORD)$/;
 
-export function inConsoleTerms(message: string): string {
-  const reworded = PHRASES.reduce((text, [phrase, wording]) => text.replace(phrase, wording), message);
-  return reworded.replace(TOKEN, (token, verb: string | undefined, command: string | undefined, at: number) => {
-    if (!command) return FLAGS[token] ? `“${FLAGS[token]}”` : token;
-    // A single word between backticks is a name.
-    const place = command.includes(" ") && placeOf(command.replace(/^ringfort /, ""));
+/** A quoted name; or a command or a flag, with the verb before it. A command may be followed by "with --replace". */
+const TOKEN =
+  /"(?:[^"\\]|\\.)*"|“[^”]*”|(\b(?:[Rr]un|repeat|add) )?(?:`([^`]+)`(?: with( --replace))?|(?<=^|[ (])(--[a-z-]+|PutBucketEncryption)(?=$|[ ,;:)]|\.(?: |$)))/g;
+
+export function inConsoleTerms(message: string, code = ""): string {
+  const text = message.replace(TERMINAL_ONLY, "");
+  const meanings = IN_CONTEXT.filter(([context]) => context === code || text.includes(`\`ringfort ${context}`));
+  return text.replace(TOKEN, (token, verb = "", command = "", option = "", flag = "", at = 0) => {
+    const name: string = flag || command.replace(/^ringfort /, "") + option;
+    const label = Object.hasOwn(FLAGS, name) && `“${FLAGS[name]}”`;
+    // Any other single word between backticks is a name.
+    const place = meanings.find((it) => it[1] === name)?.[2] || label || (command.includes(" ") && placeOf(name));
     if (!place) return token;
-    const advice = verb ? `use ${place}` : place;
-    return verb === "Run " || reworded.endsWith(". ", at) ? advice.replace(/^./, (it) => it.toUpperCase()) : advice;
+    const advice: string = verb ? `${flag ? "select" : "use"} ${place}` : place;
+    return verb === "Run " || text.endsWith(". ", at) ? advice.replace(/^./, (it) => it.toUpperCase()) : advice;
   });
 }
 
