@@ -4,11 +4,11 @@ use super::provisions::Provision;
 use super::view::{Aspect, Difference, Question, VersionName, View};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::{Feature, Features};
-use crate::whole::objects::TIER;
+use crate::whole::objects::{BRIEF, THINNED, TIER};
 use std::collections::BTreeSet;
 
 /// Lifecycle rules remove versions only below these.
-const EXPIRING: [&str; 2] = ["brief/", "thin/"];
+const EXPIRING: [&str; 2] = [BRIEF, THINNED];
 /// Clients ask for retentions that end within seconds, or from this year on.
 pub(super) const FAR_YEAR: &str = "2099";
 
