@@ -11,6 +11,7 @@ use super::sharing::Sharing;
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 
 /// The policy of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::create_bucket`]; `Invalid` if the cluster's feature level is too low.
+    #[boxed]
     pub async fn create_bucket_with_policy(
         &self,
         name: &BucketName,
@@ -80,6 +82,7 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
     /// finishes the change.
+    #[boxed]
     pub async fn set_policy(
         &self,
         bucket: &Bucket,
@@ -88,7 +91,7 @@ impl Catalog {
         if let Some(policy) = policy {
             self.check_policy_level(&policy.rules)?;
         }
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let is_same = record
                 .policy()
                 .is_ok_and(|stored| stored.as_ref() == policy);
@@ -103,7 +106,7 @@ impl Catalog {
         bucket: &Bucket,
         user: &Identity,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let policy = record.policy().map_err(|source| CatalogError::Record {
                 register: register_name(&bucket.name),
                 source,

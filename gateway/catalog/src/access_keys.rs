@@ -144,6 +144,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `KeyExists` if the id has another secret, role or list; `Invalid`; or if registers could not be changed.
+    #[boxed]
     pub async fn create_key(&self, spec: NewKey) -> Result<AccessKey, CatalogError> {
         self.create_key_with(spec, KeyTerms::default()).await
     }
@@ -183,6 +184,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::create_key`].
+    #[boxed]
     pub async fn create_key_with(
         &self,
         spec: NewKey,
@@ -266,6 +268,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read.
+    #[boxed]
     pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, CatalogError> {
         let found: Register<KeyRecord> = self.registers.read(&register_name(id)?).await?;
         found.record.map(to_key).transpose()

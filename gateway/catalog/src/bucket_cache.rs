@@ -6,6 +6,7 @@ use super::Catalog;
 use super::buckets::{Bucket, to_bucket};
 use super::error::CatalogError;
 use ringfort_s3::names::BucketName;
+use ringfort_wire::task::boxed;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,9 +44,9 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::bucket`].
+    #[boxed]
     pub async fn bucket_fresh(&self, name: &BucketName) -> Lookup {
-        // Boxed: otherwise every request's future would be as large as this one, which few of them need.
-        let Some(record) = Box::pin(self.settled_bucket(name)).await?.record else {
+        let Some(record) = self.settled_bucket(name).await?.record else {
             self.live.remove(name);
             return Ok(None);
         };
@@ -78,7 +79,7 @@ impl Catalog {
     pub async fn bucket_for_anyone(&self, name: &BucketName, is_fresh: bool) -> Lookup {
         match self.live.get(name) {
             Some(bucket) if !is_fresh => Ok(Some(bucket)),
-            cached => Box::pin(self.share_read(name, cached.is_some())).await,
+            cached => self.share_read(name, cached.is_some()).await,
         }
     }
 
@@ -87,11 +88,12 @@ impl Catalog {
     /// # Errors
     /// As [`Catalog::bucket`].
     pub async fn has_changed(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
-        let current = Box::pin(self.share_read(&bucket.name, true)).await?;
+        let current = self.share_read(&bucket.name, true).await?;
         Ok(current.is_none_or(|current| current.reference != bucket.reference))
     }
 
     /// Takes the result of a read that begins after this call. An earlier one could miss an acknowledged change.
+    #[boxed]
     async fn share_read(&self, name: &BucketName, is_known: bool) -> Lookup {
         let Ok(flight) = self
             .bucket_reads

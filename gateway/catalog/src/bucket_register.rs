@@ -101,6 +101,7 @@ pub(super) fn is_changed(error: &CatalogError) -> bool {
 
 impl Catalog {
     /// The bucket's register once it is Live or empty. Completes any unfinished transition first.
+    #[boxed]
     pub(super) async fn settled_bucket(
         &self,
         name: &BucketName,
@@ -168,6 +169,7 @@ impl Catalog {
     }
 
     /// Advances a register that is between two states by one step. Losing the race to another caller is not an error.
+    #[boxed]
     pub(super) async fn advance_bucket(
         &self,
         found: &Register<BucketRecord>,

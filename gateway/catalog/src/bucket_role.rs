@@ -152,7 +152,7 @@ impl Catalog {
         decide: impl Fn(&Bucket) -> Option<BucketRole> + Send + Sync,
     ) -> Result<Arc<Bucket>, CatalogError> {
         self.require(ExtensionTag::BUCKET_ROLE, "a failover")?;
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let current = to_bucket(&bucket.name, record)?;
             let role = decide(&current);
             Ok((role != current.role).then(|| raising(record).with_role(role.as_ref())))

@@ -6,12 +6,14 @@ use super::record::BucketRecord;
 use super::registers::{ATTEMPTS_MAX, Register};
 use super::{Catalog, CatalogError};
 use ringfort_types::labels::{self, Tags};
+use ringfort_wire::task::boxed;
 
 impl Catalog {
     /// A bucket's tags, read fresh from its register.
     ///
     /// # Errors
     /// `NoSuchBucket`; or if the register could not be read.
+    #[boxed]
     pub async fn bucket_tags(&self, bucket: &Bucket) -> Result<Tags, CatalogError> {
         let found = self.settled_bucket(&bucket.name).await?;
         Ok(labels::tags(&same(bucket, &found)?.extensions))
@@ -21,6 +23,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchBucket`; or if the register could not be read or changed.
+    #[boxed]
     pub async fn set_bucket_tags(&self, bucket: &Bucket, tags: &Tags) -> Result<(), CatalogError> {
         self.change_bucket_tags(bucket, |_| Ok(tags.clone())).await
     }

@@ -121,6 +121,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read or changed.
+    #[boxed]
     pub async fn create_bucket(
         &self,
         name: &BucketName,
@@ -145,6 +146,7 @@ impl Catalog {
     /// # Errors
     /// `Invalid` if the number is out of range, or the cluster cannot store the sharing yet; or if the register could not be read or
     /// changed.
+    #[boxed]
     pub async fn create_sharded_bucket(
         &self,
         name: &BucketName,
@@ -276,6 +278,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn list_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
         let names = self.bucket_names("", None);
         self.buckets_named(names).try_collect().await
@@ -321,6 +324,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If they could not be listed.
+    #[boxed]
     pub async fn bucket_revisions(&self) -> Result<Vec<(BucketName, Ballot)>, CatalogError> {
         let listed = self.registers.all_versions(bucket_register::PREFIX).await?;
         let named = listed.into_iter().filter_map(|(register, version)| {
@@ -330,6 +334,7 @@ impl Catalog {
     }
 
     /// The name of the next bucket in byte order, for a walk over all of them.
+    #[boxed]
     pub async fn bucket_after(&self, after: Option<&str>) -> Result<Option<String>, CatalogError> {
         let name = self.bucket_names("", after).try_next().await?;
         Ok(name.map(|name| name.as_str().to_owned()))

@@ -282,7 +282,7 @@ impl Catalog {
         // Every gateway caches a bucket's record.
         ended.progress.failures.clear();
         ended.progress.after = None;
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let mut next = raising(record).with_import(None);
             next.extensions.set(CLONE, Some(&ended));
             Ok(Some(next))
@@ -324,11 +324,13 @@ impl Catalog {
     ///
     /// # Errors
     /// If it could not be read.
+    #[boxed]
     pub async fn clone_job(&self, bucket: &str) -> Result<Register<CloneJob>, CatalogError> {
         self.registers.read(&job_register(bucket)).await
     }
 
     /// Removes a job whose bucket has opened or is gone.
+    #[boxed]
     pub async fn remove_clone_job(&self, job: &CloneJob) -> Result<(), CatalogError> {
         let remove = |found: Option<CloneJob>| match found {
             Some(found) if found.bucket_id == job.bucket_id => Ok(Update::Remove(())),

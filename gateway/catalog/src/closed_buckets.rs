@@ -141,6 +141,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the feature level is too low; as [`Catalog::create_bucket`].
+    #[boxed]
     pub async fn create_closed_bucket(
         &self,
         name: &BucketName,
@@ -224,6 +225,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::fence_import`].
+    #[boxed]
     pub async fn open_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         if !bucket.is_closed() {
             return Ok(());
@@ -235,8 +237,9 @@ impl Catalog {
     ///
     /// # Errors
     /// `InvalidState` if it has object lock; as [`Catalog::fence_import`].
+    #[boxed]
     pub async fn abandon_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
-        let removed = self.change_rules(bucket, |record| {
+        let removed = self.change_rules(bucket, &|record| {
             if !record.is_closed() {
                 return Err(FENCED);
             }
@@ -253,7 +256,7 @@ impl Catalog {
     }
 
     async fn set_import(&self, bucket: &Bucket, import: &BucketImport) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             Ok(Some(raising(record).with_import(Some(import))))
         })
         .await

@@ -170,6 +170,7 @@ impl FeedLog {
 
     /// The number of the first batch that counts. What was read or written at a lower number proves nothing: a paused publisher
     /// may have filled the place of a deleted batch.
+    #[boxed]
     pub async fn first(&self) -> Result<u64, CatalogError> {
         Ok(self.mark().await?.record.unwrap_or_default().first)
     }
@@ -205,17 +206,20 @@ impl FeedLog {
     }
 
     /// The batch with this number. Check [`FeedLog::first`] afterwards.
+    #[boxed]
     pub async fn read(&self, number: u64) -> Result<Option<Batch>, CatalogError> {
         Ok(self.registers.read(&self.batch_name(number)).await?.record)
     }
 
     /// Writes a batch unless its place is taken, and returns whether it did. Check [`FeedLog::first`] afterwards.
+    #[boxed]
     pub async fn append(&self, number: u64, batch: &Batch) -> Result<bool, CatalogError> {
         let place = self.registers.vacant(&self.batch_name(number));
         place.swap(Some(batch)).await
     }
 
     /// Deletes a batch that is before [`FeedLog::first`].
+    #[boxed]
     pub async fn delete(&self, number: u64) -> Result<(), CatalogError> {
         let name = self.batch_name(number);
         self.registers.remove(&name).await.map(drop)
@@ -269,6 +273,7 @@ impl FeedLog {
     }
 
     /// Reads a subscription's register.
+    #[boxed]
     pub async fn progress(&self, name: &str) -> Result<Register<Progress>, CatalogError> {
         self.registers.read(&format!("{CURSORS}{name}")).await
     }

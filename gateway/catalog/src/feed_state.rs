@@ -162,7 +162,7 @@ impl Catalog {
         bucket: &Bucket,
         change: impl Fn(&mut FeedState) + Sync,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let before = record
                 .feed()
                 .map_err(|why| CatalogError::Invalid(why.to_string()))?;
@@ -177,6 +177,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::change_feed`].
+    #[boxed]
     pub async fn watch_feed(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
         let now_ms = self.coordinator.environment().now_ms();
         if !bucket.feed.needs_watch(now_ms) {
@@ -194,6 +195,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If they cannot be listed.
+    #[boxed]
     pub async fn feed_logs(&self) -> Result<Vec<BucketId>, CatalogError> {
         let names = self.registers.all_names(FEED_PREFIX).await?;
         let ids = names

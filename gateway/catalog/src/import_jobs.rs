@@ -29,6 +29,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
+    #[boxed]
     pub async fn unfinished_imports(&self) -> Result<Vec<String>, CatalogError> {
         if !self.supports(ExtensionTag::SEALED_SECRET) {
             return Ok(Vec::new());

@@ -4,6 +4,7 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
 use super::registers::{Register, Update};
+use ringfort_wire::task::boxed;
 
 const PREFIX: &str = "join/";
 
@@ -14,6 +15,7 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read or written. The token may or may not have been claimed, and the same joiner may try
     /// again.
+    #[boxed]
     pub async fn claim_join_token(
         &self,
         token: [u8; 32],
@@ -42,6 +44,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read.
+    #[boxed]
     pub async fn is_join_token_of(
         &self,
         token: [u8; 32],

@@ -10,6 +10,7 @@ use super::site_key::SITE_KEY_ID;
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -43,12 +44,12 @@ impl Catalog {
     async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         match self.keys.get(id, self.moment()) {
             Some(key) => Ok(Some(key)),
-            // Boxed: otherwise every request's future would be as large as this one, which few of them need.
-            None => Box::pin(self.read_key(id)).await,
+            None => self.read_key(id).await,
         }
     }
 
     /// Reads an access key after a cache miss.
+    #[boxed]
     async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let register = register_name(id).ok();
         if register.is_none() && id != SITE_KEY_ID {
@@ -95,6 +96,7 @@ impl Catalog {
     }
 
     /// Checks the keys' epoch every half second while keys are in use, until shutdown.
+    #[boxed]
     pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
         let pulse = Pulse::new(self.coordinator.environment().now_ms());
         while !*shutdown.borrow() {
@@ -131,6 +133,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the keys' epoch could not be raised.
+    #[boxed]
     pub async fn forget_keys(&self) -> Result<(), CatalogError> {
         self.keys.start_over();
         self.raise_epoch().await
@@ -156,6 +159,7 @@ impl Catalog {
     }
 
     /// Makes every gateway reload its keys and all that decides their rights. Returns once no gateway uses the old ones.
+    #[boxed]
     pub async fn settle_keys(&self) -> Result<(), CatalogError> {
         self.forget_keys().await?;
         tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;

@@ -6,6 +6,7 @@ use super::record::{BucketRecord, RecordError};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::locks::{self, BucketLock};
+use ringfort_wire::task::boxed;
 
 impl BucketRecord {
     /// The bucket's object lock; `None`: it has none.
@@ -30,12 +31,13 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchBucket`; `InvalidState` if versions are not enabled; as [`Catalog::set_versioning`].
+    #[boxed]
     pub async fn set_object_lock(
         &self,
         bucket: &Bucket,
         lock: &BucketLock,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             if record.versioning() != Ok(Versioning::Enabled) {
                 return Err(CatalogError::InvalidState(
                     "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration",

@@ -90,6 +90,7 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
     /// finishes the change.
+    #[boxed]
     pub async fn set_bucket_quota(
         &self,
         bucket: &Bucket,
@@ -110,7 +111,7 @@ impl Catalog {
         bucket: &Bucket,
         quota: Quota,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let current = record.extensions.bytes(ExtensionTag::QUOTA);
             let wanted = (!quota.is_none()).then_some(&quota);
             if current == wanted.map(encode).as_deref() {
@@ -157,6 +158,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read.
+    #[boxed]
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
         let found: Register<AccountRecord> = self.registers.read(&register_of(account)).await?;
         Ok(found.record.map(|record| record.quota).unwrap_or_default())
@@ -166,6 +168,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if no account can have that name; or if the register could not be read or changed.
+    #[boxed]
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
         self.change_account(account, &|it| it.quota = quota).await
     }

@@ -92,6 +92,7 @@ impl Catalog {
     /// # Errors
     /// `Invalid`, `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of
     /// the bucket finishes the change.
+    #[boxed]
     pub async fn set_bucket_rate_limit(
         &self,
         bucket: &Bucket,

@@ -99,6 +99,7 @@ impl Registers {
     }
 
     /// Removes whatever record it holds. Returns whether there was one.
+    #[boxed]
     pub async fn remove(&self, name: &str) -> Result<bool, CatalogError> {
         for _ in 0..ATTEMPTS_MAX {
             let Some((head, _)) = self.read_head(name, false).await? else {

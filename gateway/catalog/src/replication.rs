@@ -10,6 +10,7 @@ use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::encode;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 
 /// Backups leave these registers out: they describe objects, which loading a backup does not bring back.
 pub(crate) const PREFIX: &str = "replication/";
@@ -23,6 +24,7 @@ impl Catalog {
     /// # Errors
     /// `InvalidState` unless its versioning is enabled; `Busy` if its rules are no longer those of `bucket`; as
     /// [`Catalog::set_setting`].
+    #[boxed]
     pub async fn set_replication(
         &self,
         bucket: &Bucket,
@@ -30,7 +32,7 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         let (before, encoded) = (bucket.settings.replication.as_deref(), rules.map(encode));
         let disabled = rules.and_then(Replication::encode_disabled);
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let stored = record.extensions.bytes(ExtensionTag::REPLICATION);
             if stored == encoded.as_deref()
                 && record.extensions.bytes(REPLICATION_OPTIONS) == disabled.as_deref()
@@ -58,6 +60,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
+    #[boxed]
     pub async fn admit_replicas(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         self.set_setting(bucket, ExtensionTag::BUCKET_REPLICAS, Some(Vec::new()))
             .await
@@ -67,6 +70,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
+    #[boxed]
     pub async fn replication_records(&self, folder: &str) -> Result<Vec<String>, CatalogError> {
         if !self.supports(ExtensionTag::REPLICATION) {
             return Ok(Vec::new());

@@ -14,6 +14,7 @@ use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::{ExtensionTag, version_of};
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// A register from a backup that can be loaded.
@@ -121,6 +122,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
+    #[boxed]
     pub async fn load_saved_bucket(
         &self,
         saved: &BucketBackup,
@@ -156,6 +158,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If one could not be read.
+    #[boxed]
     pub async fn save_registers(
         &self,
         after: Option<&str>,

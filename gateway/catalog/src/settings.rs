@@ -13,6 +13,7 @@ use ringfort_s3::notification::Notifications;
 use ringfort_s3::xml::encryption::EncryptionRule;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 
 const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
 const TRANSITIONS: Extension<Vec<Vec<Transition>>> =
@@ -76,6 +77,7 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
     /// finishes the change.
+    #[boxed]
     pub async fn set_setting(
         &self,
         bucket: &Bucket,
@@ -90,7 +92,7 @@ impl Catalog {
         bucket: &Bucket,
         settings: &[(ExtensionTag, Option<Vec<u8>>)],
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             if settings
                 .iter()
                 .all(|(tag, encoded)| record.extensions.bytes(*tag) == encoded.as_deref())
@@ -110,13 +112,14 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
+    #[boxed]
     pub async fn change_encryption(
         &self,
         bucket: &Bucket,
         rule: &EncryptionRule,
     ) -> Result<BucketEncryption, CatalogError> {
         let result = Mutex::new(BucketEncryption::default());
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let before = read_extension(&record.extensions, ENCRYPTION, "its encryption");
             let before = before.map_err(|source| CatalogError::Record {
                 register: register_name(&bucket.name),
@@ -137,6 +140,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
+    #[boxed]
     pub async fn set_lifecycle(
         &self,
         bucket: &Bucket,
@@ -154,13 +158,14 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if S3 would refuse the resulting rules; or as [`Catalog::set_setting`].
+    #[boxed]
     pub async fn expire_older_versions(
         &self,
         bucket: &Bucket,
         days: u32,
     ) -> Result<(), CatalogError> {
         self.require(ExtensionTag::LIFECYCLE, "a lifecycle rule")?;
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(bucket.why_closed()));
             }
@@ -190,10 +195,11 @@ impl Catalog {
     /// # Errors
     /// Those of `change`; `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next
     /// lookup of the bucket finishes the change.
+    #[boxed]
     pub(super) async fn change_rules(
         &self,
         bucket: &Bucket,
-        change: impl Fn(&BucketRecord) -> Result<Option<BucketRecord>, CatalogError>,
+        change: &(dyn Fn(&BucketRecord) -> Result<Option<BucketRecord>, CatalogError> + Sync),
     ) -> Result<(), CatalogError> {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;

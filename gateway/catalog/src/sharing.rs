@@ -10,6 +10,7 @@ use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_types::access_list::{AccessList, access_list, set_access_list};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 
 /// How a bucket is shared with other accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +95,7 @@ impl Catalog {
     /// # Errors
     /// `ListIsShared` if this would disable lists while the bucket's list grants access to others; `NoSuchBucket`; or if the
     /// register or the rows' nodes could not be reached, in which case the next lookup of the bucket finishes the change.
+    #[boxed]
     pub async fn set_ownership(
         &self,
         bucket: &Bucket,
@@ -114,6 +116,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `ListsDoNotCount` if lists were disabled after the caller checked; otherwise as [`Catalog::set_ownership`].
+    #[boxed]
     pub async fn set_list(&self, bucket: &Bucket, list: &AccessList) -> Result<(), CatalogError> {
         self.change_sharing(bucket, |sharing| match sharing.has_lists() {
             true => Ok(Sharing {
@@ -129,6 +132,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
+    #[boxed]
     pub async fn set_sharing(
         &self,
         bucket: &Bucket,
@@ -140,9 +144,9 @@ impl Catalog {
     async fn change_sharing(
         &self,
         bucket: &Bucket,
-        change: impl Fn(Sharing) -> Result<Sharing, CatalogError>,
+        change: impl Fn(Sharing) -> Result<Sharing, CatalogError> + Sync,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let sharing = record.sharing().map_err(|source| CatalogError::Record {
                 register: super::bucket_register::register_name(&bucket.name),
                 source,

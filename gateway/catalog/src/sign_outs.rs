@@ -5,6 +5,7 @@ use crate::registers::{Register, Update};
 use crate::{Catalog, CatalogError};
 use ringfort_ring::level::Level;
 use ringfort_types::extensions::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const PREFIX: &str = "sign-out/";
@@ -48,6 +49,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be changed.
+    #[boxed]
     pub async fn sign_out(&self, identity: &str, session: SessionId) -> Result<(), CatalogError> {
         if self
             .coordinator
@@ -69,6 +71,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read.
+    #[boxed]
     pub async fn is_signed_out(
         &self,
         identity: &str,

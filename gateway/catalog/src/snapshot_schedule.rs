@@ -140,6 +140,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If it could not be read or written.
+    #[boxed]
     pub async fn add_schedule_job(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         let found = self.schedule_job(bucket).await?;
         if found.record.is_none() {
@@ -153,6 +154,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If its register could not be read or changed.
+    #[boxed]
     pub async fn forget_schedule_job(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         self.registers.remove(&register_of(bucket)).await.map(drop)
     }
@@ -161,6 +163,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
+    #[boxed]
     pub async fn schedule_jobs(&self) -> Result<Vec<BucketName>, CatalogError> {
         let registers = self.registers.all_names(PREFIX).await?;
         let names = registers.iter().filter_map(|it| it.strip_prefix(PREFIX));
@@ -171,6 +174,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If it could not be read.
+    #[boxed]
     pub async fn schedule_job(
         &self,
         bucket: &BucketName,

@@ -310,7 +310,7 @@ impl Catalog {
         change: impl Fn(&BucketRecord, &mut Snapshots) -> Result<T, SnapshotError> + Sync,
     ) -> Result<T, SnapshotError> {
         let result = Mutex::new(Err(CatalogError::Busy.into()));
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
             let before = record.snapshots().map_err(|source| CatalogError::Record {
                 register: register_name(&bucket.name),
                 source,

@@ -7,6 +7,7 @@ use crate::{Catalog, CatalogError};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
+use ringfort_wire::task::boxed;
 
 /// Its generation is never raised, so garbage collection never takes it for a removed bucket.
 const LEDGER: BucketRef = BucketRef {
@@ -39,6 +40,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If they could not be listed.
+    #[boxed]
     pub async fn ledger_names(
         &self,
         prefix: &str,

@@ -5,6 +5,7 @@ use super::error::CatalogError;
 use super::key_cache::CacheGeneration;
 use super::record::SecretRecord;
 use super::registers::{ATTEMPTS_MAX, Register};
+use ringfort_wire::task::boxed;
 use std::sync::{Arc, OnceLock};
 
 const LISTINGS: &str = "secret/list-tokens";
@@ -47,9 +48,18 @@ impl Catalog {
         register: &str,
         known: &OnceLock<Arc<[u8]>>,
     ) -> Result<Arc<[u8]>, CatalogError> {
-        if let Some(key) = known.get() {
-            return Ok(Arc::clone(key));
+        match known.get() {
+            Some(key) => Ok(Arc::clone(key)),
+            None => self.read_secret(register, known).await,
         }
+    }
+
+    #[boxed]
+    async fn read_secret(
+        &self,
+        register: &str,
+        known: &OnceLock<Arc<[u8]>>,
+    ) -> Result<Arc<[u8]>, CatalogError> {
         for _ in 0..ATTEMPTS_MAX {
             let found: Register<SecretRecord> = self.registers.read(register).await?;
             if let Some(record) = found.record {

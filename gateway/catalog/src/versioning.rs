@@ -10,6 +10,7 @@ use ringfort_s3::switched_off::MFA_DELETE;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::read_versioning::VersioningRequest;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 
 impl BucketRecord {
     /// The versioning state stored in the record.
@@ -45,6 +46,7 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
     /// finishes the change.
+    #[boxed]
     pub async fn set_versioning(
         &self,
         bucket: &Bucket,
@@ -61,13 +63,14 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_versioning`].
+    #[boxed]
     pub async fn configure_versioning(
         &self,
         bucket: &Bucket,
         asked: VersioningRequest,
     ) -> Result<(), CatalogError> {
         let versioning = asked.versioning;
-        self.change_rules(bucket, |record| {
+        self.change_rules(bucket, &|record| {
 let mut next = raising(record);
 let is_news = asked.disables_mfa_delete && record.extensions.bytes(MFA_DELETE).is_none();
 if is_news { next.extensions.set_bytes(MFA_DELETE, Some(Vec::new())); }

@@ -4,6 +4,7 @@ use super::{DEFINITIONS_PREFIX, Definition};
 use crate::record::{self, SecretRecord};
 use crate::registers::Update;
 use crate::{Catalog, CatalogError};
+use ringfort_wire::task::boxed;
 
 /// A definition in a backup, with its secrets in the clear.
 pub struct DefinitionBackup {
@@ -39,6 +40,7 @@ impl DefinitionBackup {
 
 impl Catalog {
     /// Recreates a definition. Returns `false`, and changes nothing, if one of this name exists and its secret is not lost.
+    #[boxed]
     pub async fn load_definition(&self, saved: &DefinitionBackup) -> Result<bool, CatalogError> {
         self.require_definitions()?;
         let register = &saved.register;

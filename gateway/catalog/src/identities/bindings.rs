@@ -59,6 +59,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `MalformedPolicy`; or if a register could not be read.
+    #[boxed]
     pub async fn admit_policy(
         &self,
         policy: Policy,
@@ -131,6 +132,7 @@ impl PrincipalResolver<'_> {
     ///
     /// # Errors
     /// The same.
+    #[boxed]
     pub async fn admit(
         &self,
         mut policy: Policy,

@@ -105,6 +105,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::set_tags`].
+    #[boxed]
     pub async fn set_policy_tags(
         &self,
         account: &str,
@@ -120,6 +121,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn members(&self, group: &Identity) -> Result<Vec<Identity>, CatalogError> {
         let mut users = self.identities(&group.account, IdentityKind::User).await?;
         users.retain(|user| user.groups.iter().any(|link| link.id == group.id));
@@ -202,6 +204,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
+    #[boxed]
     pub async fn link_to_policy(
         &self,
         account: &str,

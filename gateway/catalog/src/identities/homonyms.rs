@@ -6,12 +6,14 @@ use super::rules::{check_name, name_bytes_max};
 use crate::access_keys::ROOT_ACCOUNT;
 use crate::key_rules::check_owner;
 use crate::{AccessKey, Catalog, NewKey};
+use ringfort_wire::task::boxed;
 
 impl Catalog {
     /// Refuses a key without a user if policies would mistake it for an existing user.
     ///
     /// # Errors
     /// `AlreadyExists`; or if the user could not be read.
+    #[boxed]
     pub async fn check_key_name(&self, key: &NewKey) -> Result<(), IdentityError> {
         let name = match (key.name.as_str(), &key.id) {
             ("", None) => return Ok(()),

@@ -18,6 +18,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid`, `NoSuchEntity`; or if the register could not be read.
+    #[boxed]
     pub async fn policy_by_arn(&self, account: &str, arn: &str) -> IdentityResult<ManagedPolicy> {
         let Some((prefix, resource)) = arn
             .split_once(":policy/")
@@ -49,6 +50,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `AlreadyExists`, `MalformedPolicy`, `Invalid`; or if the register could not be changed.
+    #[boxed]
     pub async fn create_policy(
         &self,
         account: &str,
@@ -149,6 +151,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
+    #[boxed]
     pub async fn delete_policy_version(
         &self,
         account: &str,
@@ -173,6 +176,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn attachments(&self, account: &str) -> Result<Vec<IdentityRef>, CatalogError> {
         let mut links = Vec::new();
         for kind in [IdentityKind::User, IdentityKind::Group, IdentityKind::Role] {

@@ -9,6 +9,7 @@ use crate::{AccessKey, Catalog, CatalogError, Role};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_policy::{Permission, Policy};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// A policy, and its name in explanations.
@@ -45,6 +46,7 @@ pub struct Principal {
 
 impl Catalog {
     /// The key with its policies loaded. `None`: its user no longer exists.
+    #[boxed]
     pub async fn with_principal(
         &self,
         mut key: AccessKey,
@@ -157,6 +159,7 @@ impl Catalog {
 
     /// A session's policies as one limit, which allows what any of them allows; `None`: the session has none. Once one of the managed
     /// policies is deleted, the limit allows nothing: that policy may have held a denial.
+    #[boxed]
     pub async fn session_limit(
         &self,
         account: &str,
@@ -207,6 +210,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read.
+    #[boxed]
     pub async fn policy_by(
         &self,
         account: &str,

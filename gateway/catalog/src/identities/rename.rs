@@ -9,6 +9,7 @@ use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, check_path, name_bytes_max};
 use crate::registers::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
+use ringfort_wire::task::boxed;
 
 type IdentityResult<T> = Result<T, IdentityError>;
 
@@ -18,6 +19,7 @@ impl Catalog {
     /// # Errors
     /// `NoSuchEntity`, `AlreadyExists`, `Invalid`: nothing was changed. Or if a register could not be changed, in which case the
     /// call should be repeated.
+    #[boxed]
     pub async fn rename_identity(
         &self,
         whose: (&str, IdentityKind, &str),

@@ -204,6 +204,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `Invalid`; or if the register could not be changed.
+    #[boxed]
     pub async fn change_role(
         &self,
         role: &Identity,
@@ -229,6 +230,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn role_by_arn(
         &self,
         arn: &str,
@@ -262,6 +264,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn principal_of_session(
         &self,
         account: &str,

@@ -81,6 +81,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
+    #[boxed]
     pub async fn identity(
         &self,
         account: &str,
@@ -117,6 +118,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
+    #[boxed]
     pub async fn accounts_with_identities(&self) -> Result<Vec<String>, CatalogError> {
         let folders = self.registers.folders(PREFIX).await?;
         Ok(folders.iter().map(|it| account_of(it)).collect())
@@ -126,6 +128,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn identities(
         &self,
         account: &str,
@@ -140,6 +143,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
+    #[boxed]
     pub async fn managed_policy(
         &self,
         account: &str,
@@ -155,6 +159,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn managed_policies(
         &self,
         account: &str,

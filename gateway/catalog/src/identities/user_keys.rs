@@ -12,6 +12,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed, which may leave a key that nobody knows.
+    #[boxed]
     pub async fn create_user_key(
         &self,
         account: &str,
@@ -75,6 +76,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If its register could not be read.
+    #[boxed]
     pub async fn key_of(
         &self,
         user: &Identity,

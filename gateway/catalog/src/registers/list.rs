@@ -56,6 +56,7 @@ impl Registers {
     }
 
     /// All names with a prefix, without it.
+    #[boxed]
     pub async fn names_below(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         let names = self.all_names(prefix).await?;
         let below = names.iter().filter_map(|it| it.strip_prefix(prefix));
@@ -89,6 +90,7 @@ impl Registers {
     }
 
     /// The names of all registers with this prefix, each with the ballot that wrote its record.
+    #[boxed]
     pub(crate) async fn all_versions(
         &self,
         prefix: &str,

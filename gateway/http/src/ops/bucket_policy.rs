@@ -52,7 +52,7 @@ pub(super) async fn put_bucket_policy(
     }
     request.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
     let catalog = request.gateway.catalog();
-    let rules = match Box::pin(catalog.admit_policy(policy, previous)).await {
+    let rules = match catalog.admit_policy(policy, previous).await {
         Ok(rules) => rules,
         Err(IdentityError::Catalog(error)) => return Err(error.into()),
         Err(error) => return Err(malformed(format!("The policy is not valid. {error}")).into()),

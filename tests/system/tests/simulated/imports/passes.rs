@@ -205,6 +205,6 @@ fn each_pass_shuts_out_earlier_workers() {
             .unwrap()
             .unwrap();
         stores.run(SYNC).await;
-        assert!(Box::pin(catalog.open_bucket(&stale)).await.is_err());
+        assert!(catalog.open_bucket(&stale).await.is_err());
     });
 }

@@ -197,9 +197,7 @@ fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
             buckets: None,
             owner: Some("other".to_owned()),
         };
-        Box::pin(store.gateway().catalog().create_key(key))
-            .await
-            .unwrap();
+        store.gateway().catalog().create_key(key).await.unwrap();
         store.define_for(nobody, TIER, definition()).await.unwrap();
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
         store.scan().await;
