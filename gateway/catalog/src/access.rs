@@ -3,24 +3,15 @@
 
 use super::Catalog;
 use super::bucket_register::{raising, register_name};
-use super::buckets::{Bucket, CreateOutcome};
+use super::buckets::CreateOutcome;
 use super::error::CatalogError;
 use super::identities::{Identity, bindings};
+use super::model::bucket::{Bucket, BucketPolicy, Sharing};
 use super::record::{BucketRecord, RecordError};
-use super::sharing::Sharing;
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-
-/// The policy of a bucket.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BucketPolicy {
-    /// The document as it was submitted.
-    pub text: String,
-    /// The parsed document.
-    pub rules: Policy,
-}
 
 impl BucketRecord {
     /// The policy; `None`: there is none.

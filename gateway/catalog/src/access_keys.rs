@@ -2,142 +2,17 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::identities::{KeyTerms, Principal, iam_arn};
+use super::identities::KeyTerms;
 use super::key_rules::{check_id, check_secret};
-use super::rate_limit::RateLimit;
+use super::model::key::{AccessKey, NewKey};
+use super::model::limits::{RateLimit, SharedLimit};
 use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, Register, Update};
-use super::role::Role;
-use super::session::Session;
-use super::shared_limit::SharedLimit;
 use ringfort_kms::KmsError;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use std::fmt;
-use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "key/";
-
-/// An access key.
-#[derive(Clone, PartialEq, Eq)]
-pub struct AccessKey {
-    /// Its public half.
-    pub id: String,
-    /// Its secret half. Only [`Catalog::access_key`] and a creation unseal it; elsewhere it may be empty.
-    pub secret: String,
-    /// A display name.
-    pub name: String,
-    /// The account that it acts for, shown as Owner/ID.
-    pub owner: String,
-    /// What it may do.
-    pub role: Role,
-    /// The buckets that it is valid for; `None`: all of its account's.
-    pub buckets: Option<Vec<String>>,
-    /// When it was created, in milliseconds since 1970.
-    pub created_ms: u64,
-    /// Its limits per second.
-    pub rate_limit: RateLimit,
-    /// The limits per second of its whole account. Only the lookups for a request fill this in.
-    pub account_limit: RateLimit,
-    /// The terms on which it is valid.
-    pub terms: KeyTerms,
-    /// Its user as policies see it; `None`: only the role and the buckets decide.
-    pub principal: Option<Arc<Principal>>,
-    /// The session, if these are temporary credentials.
-    pub session: Option<Arc<Session>>,
-}
-
-impl AccessKey {
-    /// Its user name in policies: its name, or its id if it has none.
-    #[must_use]
-    pub fn user_name(&self) -> &str {
-        match self.name.as_str() {
-            "" => &self.id,
-            name => name,
-        }
-    }
-
-    /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
-    #[must_use]
-    pub fn limited_key(&self) -> Option<&str> {
-        match &self.session {
-            None => Some(&self.id),
-            Some(session) => session.key.as_deref(),
-        }
-    }
-
-    /// Whether these are temporary credentials with the rights of an access key, rather than of a role.
-    #[must_use]
-    pub fn is_of_session_token(&self) -> bool {
-        let session = self.session.as_ref();
-        session.is_some_and(|session| session.role.is_none())
-    }
-
-    /// Whether it has every right over the cluster: it is marked so, is no session, and nothing restricts it.
-    #[must_use]
-    pub fn is_operator(&self) -> bool {
-        self.terms.is_operator
-            && self.session.is_none()
-            && self.role == Role::Admin
-            && self.buckets.is_none()
-            && self.terms.are_plain()
-    }
-
-    /// The ARN by which policies know its user.
-    #[must_use]
-    pub fn arn(&self) -> String {
-        match &self.principal {
-            Some(principal) => principal.arn.clone(),
-            None => iam_arn(&self.owner, &format!("user/{}", self.user_name())),
-        }
-    }
-}
-
-impl fmt::Debug for AccessKey {
-    /// Without the secret: it must not reach a log.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AccessKey")
-            .field("id", &self.id)
-            .field("owner", &self.owner)
-            .field("role", &self.role)
-            .finish_non_exhaustive()
-    }
-}
-
-/// The key to create.
-#[derive(Clone)]
-pub struct NewKey {
-    /// `None`: generate one.
-    pub id: Option<String>,
-    /// `None`: generate one.
-    pub secret: Option<String>,
-    /// A display name.
-    pub name: String,
-    /// What it may do.
-    pub role: Role,
-    /// The buckets that it is valid for; `None`: all of its account's.
-    pub buckets: Option<Vec<String>>,
-    /// The account that it acts for; `None`: that of the first key, `root`.
-    pub owner: Option<String>,
-}
-
-impl NewKey {
-    /// A key with a generated id and secret, valid for all buckets of the first account.
-    #[must_use]
-    pub const fn drawn(role: Role) -> Self {
-        Self {
-            id: None,
-            secret: None,
-            name: String::new(),
-            role,
-            buckets: None,
-            owner: None,
-        }
-    }
-}
-
-/// The account of the first key, and of every key that names no other.
-pub const ROOT_ACCOUNT: &str = "root";
 
 impl Catalog {
     /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.
@@ -409,6 +284,7 @@ pub(super) fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::role::Role;
 
     #[test]
     fn odd_ids_name_no_register() {

@@ -1,6 +1,6 @@
 //! Which accounts exist: those that have access keys, users, groups, roles or policies. Once seen, an account is remembered.
 
-use super::access_keys::ROOT_ACCOUNT;
+use super::model::key::ROOT_ACCOUNT;
 use super::{Catalog, CatalogError};
 use ringfort_policy::account_id;
 use ringfort_wire::task::boxed;

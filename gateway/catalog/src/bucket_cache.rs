@@ -3,8 +3,9 @@
 //! An entry stays while its register is read, so a request that needs a fresh bucket delays no other.
 
 use super::Catalog;
-use super::buckets::{Bucket, to_bucket};
+use super::buckets::to_bucket;
 use super::error::CatalogError;
+use super::model::bucket::Bucket;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;

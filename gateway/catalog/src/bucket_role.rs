@@ -3,6 +3,7 @@
 
 use crate::bucket_register::raising;
 use crate::buckets::to_bucket;
+use crate::model::bucket::{BucketRole, RoleState, Term};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -10,8 +11,6 @@ use ringfort_s3::operation::Operation;
 use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
-use ringfort_types::id::BucketId;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 const ROLE: Extension<BucketRole> = Extension::new(ExtensionTag::BUCKET_ROLE);
@@ -23,54 +22,6 @@ const READ_ONLY: &str = "The bucket is read-only at this site, because another s
     Use that site's address; `ringfort replication role` names it.";
 const PROMOTED: &str = "The bucket is the primary, so it accepts no replicas. \
     To replicate into it, first run `ringfort replication failover` or `ringfort replication role --clear` at its site.";
-
-/// One reign of a primary. The higher term wins, and the holder decides between two promotions with the same number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Term {
-    /// How many switches came before it.
-    pub number: u64,
-    /// The bucket that is the primary.
-    pub holder: BucketId,
-}
-
-impl Term {
-    /// The term that follows this one.
-    #[must_use]
-    pub const fn next(self, holder: BucketId) -> Self {
-        Self {
-            number: self.number.saturating_add(1),
-            holder,
-        }
-    }
-}
-
-/// What a bucket accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RoleState {
-    /// Clients' writes, and no replicas.
-    Primary,
-    /// Neither. It sends its last changes.
-    HandingOver,
-    /// Replicas, and no clients' writes.
-    Secondary,
-    /// The same, but it may hold versions that the primary never got.
-    Deposed,
-    /// No clients' writes: they go to a store that keeps no role.
-    Retired,
-}
-
-/// A bucket's part in a pair of sites. Without one, a bucket accepts both writes and replicas.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketRole {
-    /// What it accepts.
-    pub state: RoleState,
-    /// The highest term that it knows.
-    pub term: Term,
-    /// The other site's bucket.
-    pub peer: Option<ReplicationDestination>,
-    /// When it entered this state, in milliseconds since 1970.
-    pub since_ms: u64,
-}
 
 impl Bucket {
     /// The state of its role, if it has one.

@@ -1,7 +1,7 @@
 //! A bucket's tags, in its record. No decision depends on them, so a change does not raise the generation, and they are not
 //! cached with the bucket.
 
-use super::buckets::Bucket;
+use super::model::bucket::Bucket;
 use super::record::BucketRecord;
 use super::registers::{ATTEMPTS_MAX, Register};
 use super::{Catalog, CatalogError};

@@ -1,31 +1,19 @@
 //! Creates, removes and lists buckets.
 
 use super::Catalog;
-use super::access::BucketPolicy;
 use super::bucket_register::{self, StepOutcome};
-use super::bucket_role::BucketRole;
-use super::closed_buckets::BucketImport;
 use super::error::CatalogError;
-use super::feed_state::FeedState;
-use super::quota::Quota;
-use super::rate_limit::RateLimit;
+use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
-use super::sharing::Sharing;
-use super::snapshot_schedule::SnapshotSchedule;
-use super::snapshots::{KEEPS_BUCKET, Snapshots};
+use super::snapshots::KEEPS_BUCKET;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::Generation;
 use ringfort_ring::level::{self, Level, LevelTooLow};
-use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
-use ringfort_s3::notification::Notifications;
-use ringfort_s3::public_access_block::PublicAccessBlock;
 use ringfort_s3::settings::BucketSettings;
-use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::first_generation;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
@@ -45,65 +33,6 @@ const NAMES_A_PAGE: usize = 1000;
 
 /// Names of buckets, in byte order.
 pub type BucketNames<'a> = BoxStream<'a, Result<BucketName, CatalogError>>;
-
-/// A bucket that is Live, as it was when it was looked up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bucket {
-    /// Its name.
-    pub name: BucketName,
-    /// How requests for its rows refer to it.
-    pub reference: BucketRef,
-    /// The account that created it.
-    pub owner: String,
-    /// The region that it was created in.
-    pub region: String,
-    /// When it was created, in milliseconds since 1970.
-    pub created_ms: u64,
-    /// Whether its objects have versions.
-    pub versioning: Versioning,
-    /// Its lifecycle rules, if any.
-    pub lifecycle: Option<Arc<Lifecycle>>,
-    /// Which of its events go to which target.
-    pub notifications: Notifications,
-    /// Its CORS rules, its website, and the other settings of that table.
-    pub settings: BucketSettings,
-    /// Its object lock, if it has one.
-    pub lock: Option<BucketLock>,
-    /// How much it may hold.
-    pub quota: Quota,
-    /// Its limits per second.
-    pub rate_limit: RateLimit,
-    /// Its policy, if it has one.
-    pub policy: Option<Arc<BucketPolicy>>,
-    /// Who else may use it.
-    pub sharing: Sharing,
-    /// Whether another Ringfort has replicated into it.
-    pub has_replicas: bool,
-    /// Its part in a pair of sites, if an operator has given it one.
-    pub role: Option<BucketRole>,
-    /// Set if an import has created it.
-    pub import: Option<BucketImport>,
-    /// Its change feed.
-    pub feed: FeedState,
-    /// When its snapshots are taken, if they have a schedule.
-    pub snapshot_schedule: Option<SnapshotSchedule>,
-    /// Its snapshots.
-    pub snapshots: Arc<Snapshots>,
-    /// Set if this value stands for one of them: see [`Bucket::at_snapshot`].
-    pub as_of: Option<Generation>,
-}
-
-impl Bucket {
-    /// What its public access block forbids: nothing if it has none.
-    #[must_use]
-    pub fn access_block(&self) -> PublicAccessBlock {
-        self.settings
-            .access_block
-            .as_deref()
-            .copied()
-            .unwrap_or_default()
-    }
-}
 
 /// The outcome of creating a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]

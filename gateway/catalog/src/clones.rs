@@ -3,7 +3,7 @@
 //! The bucket's record says what it is a clone of, and how that ended. The job has a register only while the bucket is closed.
 
 use crate::bucket_register::{raising, register_name};
-use crate::closed_buckets::BucketImport;
+use crate::model::bucket::BucketImport;
 use crate::record::{BucketRecord, Record, read_extension};
 use crate::registers::{Register, Update};
 use crate::{Bucket, Catalog, CatalogError, CreateOutcome, Sharing, Snapshot};
@@ -21,8 +21,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PREFIX: &str = "clone/";
 /// Stands in for the name of an import. No import's name has a slash.
 const CLOSED_BY: &str = "/clone";
-pub(crate) const BEING_CLONED: &str = "The bucket is read-only until its clone is complete. \
-    `ringfort bucket clones list` shows how far that is.";
 /// The settings that a clone inherits. Each protects objects, and none admits anybody or sends anything.
 const INHERITED: [ExtensionTag; 2] = [
     ExtensionTag::BUCKET_ENCRYPTION,

@@ -1,6 +1,7 @@
 //! Buckets that an import or a clone is filling (DESIGN 4.24). They are created closed, and never close again once they are open.
 
 use super::bucket_register::{deleting, raising, register_name};
+use super::model::bucket::BucketImport;
 use super::record::{BucketRecord, RecordError, read_extension};
 use super::{Bucket, Catalog, CatalogError, CreateOutcome, Sharing};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -21,23 +22,11 @@ ringfort_pins::pin!("catalog-closed-bucket", extensions: [IMPORT, ORIGIN]);
 
 const CLOSED: &str = "The bucket is read-only while it is being imported. \
     `ringfort import finish` opens it, and `ringfort import cancel` ends the import.";
+const BEING_CLONED: &str = "The bucket is read-only until its clone is complete. \
+    `ringfort bucket clones list` shows how far that is.";
 const FENCED: CatalogError = CatalogError::InvalidState(
     "The import or clone of the bucket has ended or moved on. Try again.",
 );
-
-/// The state of a bucket that an import has created. Its versions may have the ids of another store.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BucketImport {
-    /// Only the import changes it.
-    Closed {
-        /// Which import.
-        import: String,
-        /// How often earlier importers were shut out.
-        fence: u64,
-    },
-    /// Only clients and lifecycle rules change it.
-    Opened,
-}
 
 /// Which bucket of which store an import has copied. Its layout is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +95,7 @@ impl Bucket {
 
     pub(crate) fn why_closed(&self) -> &'static str {
         match self.is_being_cloned() {
-            true => crate::clones::BEING_CLONED,
+            true => BEING_CLONED,
             false => CLOSED,
         }
     }

@@ -9,6 +9,7 @@
 //! cursor/NAME        a subscription's progress and lease
 //! ```
 
+use crate::model::feed::LogPosition;
 use crate::record::{Record, records};
 use crate::registers::{Register, Registers};
 use crate::{Catalog, CatalogError};
@@ -32,15 +33,6 @@ const MARKS: &str = "trimmed/";
 /// How many batches one step of trimming deletes, and how many at once.
 const TRIMMED_MAX: usize = 500;
 const TRIMMED_AT_ONCE: usize = 4;
-
-/// A batch's place in a feed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LogPosition {
-    /// The era of its log.
-    pub era: Era,
-    /// Its number there.
-    pub batch: u64,
-}
 
 /// Events that were published together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

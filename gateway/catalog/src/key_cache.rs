@@ -4,7 +4,7 @@
 //! after its last successful check began. Elapsed time is the greater of the steady clock's and the wall clock's: a suspended
 //! machine must not wake up with old rights. Missing keys are not cached.
 
-use super::access_keys::AccessKey;
+use crate::model::key::AccessKey;
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::ballot::Ballot;
 use std::collections::{HashMap, HashSet};

@@ -1,9 +1,10 @@
 //! Finds the access key of a request, and keeps every gateway's cache of keys current.
 
 use super::Catalog;
-use super::access_keys::{AccessKey, register_name, to_key};
+use super::access_keys::{register_name, to_key};
 use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
+use super::model::key::AccessKey;
 use super::record::{EpochRecord, KeyRecord};
 use super::registers::{Register, Update};
 use super::site_key::SITE_KEY_ID;

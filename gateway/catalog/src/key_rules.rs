@@ -1,9 +1,9 @@
 //! Generates ids and secrets, and validates the fields of a new access key.
 
 use super::Catalog;
-use super::access_keys::{NewKey, ROOT_ACCOUNT};
 use super::error::CatalogError;
 use super::identities::KeyTerms;
+use super::model::key::{NewKey, ROOT_ACCOUNT};
 use super::record::KeyRecord;
 use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;

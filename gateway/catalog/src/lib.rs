@@ -34,6 +34,7 @@ mod key_rules;
 mod kms_registry;
 mod leading_slash;
 mod mirror;
+mod model;
 mod object_lock;
 #[cfg(test)]
 mod pin_tests;
@@ -45,7 +46,6 @@ mod registers;
 mod replication;
 mod role;
 mod saved;
-mod session;
 mod settings;
 mod shared_limit;
 mod sharing;
@@ -63,24 +63,21 @@ mod tier_ledger;
 mod token_key;
 mod versioning;
 
-pub use access::BucketPolicy;
-pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
-pub use bucket_role::{BucketRole, RoleState, Term};
-pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};
+pub use buckets::{BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};
 pub use clones::{CloneEnd, CloneJob, CloneProgress, CloneRecord};
-pub use closed_buckets::{BucketImport, BucketOrigin};
+pub use closed_buckets::BucketOrigin;
 pub use declared::DeclaredBucket;
 pub use definitions::{
     AllowedAccounts, ClientCache, DEFINITIONS_PREFIX, Definition, DefinitionBackup,
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
 pub use error::CatalogError;
-pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StuckEvent};
-pub use feed_state::{FeedOwner, FeedState, Subscription};
+pub use feed_log::{Batch, FeedLog, Progress, StuckEvent};
+pub use feed_state::FeedOwner;
 pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
-    NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies, mark_disabled,
+    NewIdentity, PolicyVersion, RoleTerms, aws_policies, mark_disabled,
 };
 pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
@@ -91,22 +88,23 @@ pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
 pub use leading_slash::LeadingSlash;
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
+pub use model::bucket::{Bucket, BucketImport, BucketPolicy, BucketRole, RoleState, Sharing, Term};
+pub use model::feed::{FeedState, LogPosition, Subscription};
+pub use model::key::{
+    AccessKey, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT, Session, SessionRole,
+};
+pub use model::limits::{Quota, RateLimit, SharedLimit};
+pub use model::snapshots::{
+    RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError,
+    SnapshotSchedule, Snapshots, check_snapshot_name,
+};
 pub use poll::CachedPoll;
-pub use quota::Quota;
-pub use rate_limit::RateLimit;
 pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
-pub use session::{Session, SessionRole};
-pub use shared_limit::SharedLimit;
-pub use sharing::Sharing;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
-pub use snapshot_schedule::{ScheduleJob, ScheduleProgress, SnapshotSchedule};
-pub use snapshots::{
-    RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, Snapshots,
-    check_snapshot_name,
-};
+pub use snapshot_schedule::{ScheduleJob, ScheduleProgress};
 pub use tier_ledger::LedgerRegister;
 
 pub use key_cache::CacheGeneration;

@@ -1,7 +1,7 @@
 //! A bucket's object lock, in its record. Each change raises the generation, so that no gateway acts on the old settings. Once a
 //! bucket has object lock, it keeps it, and its versioning can never be suspended.
 
-use super::buckets::Bucket;
+use super::model::bucket::Bucket;
 use super::record::{BucketRecord, RecordError};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_s3::versioning::Versioning;

@@ -5,10 +5,10 @@
 
 use super::Catalog;
 use super::bucket_register::raising;
-use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::key_rules::check_owner;
-use super::rate_limit::RateLimit;
+use super::model::bucket::Bucket;
+use super::model::limits::{Quota, RateLimit};
 use super::record::{BucketRecord, Record, RecordError, read_extension};
 use super::registers::{Register, Update};
 use ringfort_types::extensions::{Extension, encode};
@@ -24,23 +24,6 @@ const OWN_QUOTA_TAG: ExtensionTag = ExtensionTag::optional(54);
 const ACCOUNT_LIMIT: Extension<RateLimit> = Extension::new(ExtensionTag::ACCOUNT_RATE_LIMIT);
 
 const PREFIX: &str = "account/";
-
-/// How much a bucket, or all buckets of an account, may hold.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quota {
-    /// Objects; `None`: unlimited.
-    pub objects: Option<u64>,
-    /// Bytes; `None`: unlimited.
-    pub bytes: Option<u64>,
-}
-
-impl Quota {
-    /// Whether it limits nothing.
-    #[must_use]
-    pub fn is_none(&self) -> bool {
-        *self == Self::default()
-    }
-}
 
 /// An account's data other than its keys and buckets, at `account/<name>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

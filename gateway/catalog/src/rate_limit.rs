@@ -5,29 +5,20 @@
 
 use super::Catalog;
 use super::access_keys::register_name;
-use super::buckets::Bucket;
 use super::error::CatalogError;
+use super::model::bucket::Bucket;
+use super::model::limits::RateLimit;
 use super::record::{BucketRecord, KeyRecord, RecordError, read_extension};
 use super::registers::Update;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
-use serde::{Deserialize, Serialize};
 
 const RATE_LIMIT: Extension<RateLimit> = Extension::new(ExtensionTag::RATE_LIMIT);
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-rate-limit", extensions: [RATE_LIMIT]);
-
-/// Limits per second, for each gateway.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RateLimit {
-    /// Requests; `None`: unlimited.
-    pub requests: Option<u64>,
-    /// Body bytes; `None`: unlimited.
-    pub bytes: Option<u64>,
-}
 
 impl RateLimit {
     /// The lowest byte limit. Below it, even a single transfer would pause so long that clients assume a failure.

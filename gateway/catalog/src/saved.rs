@@ -3,7 +3,8 @@
 use super::buckets::to_bucket;
 use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
 use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy};
-use super::quota::{self, Quota};
+use super::model::limits::Quota;
+use super::quota;
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
 use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
 use crate::registers::READS_AT_ONCE;

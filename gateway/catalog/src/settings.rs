@@ -1,7 +1,7 @@
 //! Changes a bucket's settings. Each change raises the generation: once it is done, no gateway acts on the old ones.
 
 use super::bucket_register::{raising, register_name};
-use super::buckets::Bucket;
+use super::model::bucket::Bucket;
 use super::record::{BucketRecord, RecordError, read_extension};
 use super::registers::ATTEMPTS_MAX;
 use super::{Catalog, CatalogError};

@@ -4,6 +4,7 @@
 //! all of their requests under that id. The copies outlive the holder, so rotating it changes nothing.
 
 use crate::access_keys::register_name;
+use crate::model::limits::SharedLimit;
 use crate::record::{KeyRecord, read_extension};
 use crate::registers::{ATTEMPTS_MAX, Update};
 use crate::{
@@ -12,18 +13,8 @@ use crate::{
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use serde::{Deserialize, Serialize};
 
 const ROLE_LIMIT: Extension<SharedLimit> = Extension::new(ExtensionTag::optional(81));
-
-/// A rate limit, and whose allowance it uses up.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SharedLimit {
-    /// The id of an access key, which may no longer exist.
-    pub holder: String,
-    /// The limit.
-    pub limit: RateLimit,
-}
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-shared-limit", types: [SharedLimit], extensions: [ROLE_LIMIT]);

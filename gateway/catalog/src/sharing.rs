@@ -3,40 +3,14 @@
 
 use super::Catalog;
 use super::bucket_register::raising;
-use super::buckets::Bucket;
 use super::error::CatalogError;
+use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketRecord, RecordError};
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_types::access_list::{AccessList, access_list, set_access_list};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
-
-/// How a bucket is shared with other accounts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sharing {
-    /// Its ownership controls; `None`: they were removed, and whoever writes an object owns it.
-    pub ownership: Option<ObjectOwnership>,
-    /// Its access control list. It applies only if [`Sharing::has_lists`].
-    pub list: AccessList,
-}
-
-impl Sharing {
-    /// The sharing of a new bucket that specifies no list.
-    #[must_use]
-    pub fn new(ownership: ObjectOwnership, owner: &str) -> Self {
-        Self {
-            ownership: Some(ownership),
-            list: AccessList::private(owner),
-        }
-    }
-
-    /// Whether access control lists are enabled for the bucket and its objects.
-    #[must_use]
-    pub fn has_lists(&self) -> bool {
-        self.ownership != Some(ObjectOwnership::BucketOwnerEnforced)
-    }
-}
 
 impl Bucket {
     /// The list of an object or an upload in the bucket, read from its extensions.

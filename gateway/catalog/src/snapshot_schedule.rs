@@ -2,6 +2,7 @@
 //!
 //! The registers also tell gateways which buckets have a schedule, so that they need not read every bucket often.
 
+use crate::model::snapshots::SnapshotSchedule;
 use crate::record::{BucketRecord, Record, RecordError, read_extension};
 use crate::registers::Register;
 use crate::{Bucket, Catalog, CatalogError, SNAPSHOTS_MAX, Snapshot, SnapshotError};
@@ -21,15 +22,6 @@ pub(crate) const PREFIX: &str = "snapshot-schedule/";
 
 #[cfg(test)]
 ringfort_pins::pin!("snapshot-schedule", types: [ScheduleJob], extensions: [SCHEDULE]);
-
-/// How often snapshots are taken, and how many of them stay.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotSchedule {
-    /// The time between two snapshots.
-    pub every_seconds: u64,
-    /// How many of the schedule's own snapshots stay.
-    pub keep: u16,
-}
 
 /// How far a schedule is. Its times are readings of a stopwatch, which gateways advance by their monotonic clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 
 use super::Catalog;
 use super::bucket_register::raising;
-use super::buckets::Bucket;
 use super::error::CatalogError;
+use super::model::bucket::Bucket;
 use super::record::{BucketRecord, RecordError};
 use ringfort_s3::switched_off::MFA_DELETE;
 use ringfort_s3::versioning::Versioning;

@@ -6,7 +6,7 @@ use super::change::IdentityResult;
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, name_bytes_max};
-use crate::access_keys::ROOT_ACCOUNT;
+use crate::model::key::ROOT_ACCOUNT;
 use crate::record::{RecordError, read_extension};
 use crate::{AccessKey, Catalog, CatalogError};
 use futures_util::TryStreamExt as _;

@@ -3,8 +3,8 @@
 use super::error::IdentityError;
 use super::record::IdentityKind;
 use super::rules::{check_name, name_bytes_max};
-use crate::access_keys::ROOT_ACCOUNT;
 use crate::key_rules::check_owner;
+use crate::model::key::ROOT_ACCOUNT;
 use crate::{AccessKey, Catalog, NewKey};
 use ringfort_wire::task::boxed;
 

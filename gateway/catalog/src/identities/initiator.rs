@@ -3,9 +3,9 @@
 //! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. Releases up to 0.4.0 know that only
 //! from denials in the user's inline policy `minio`. Here, those override no `Allow`, so no change of policies can outdate them.
 
-use super::principal::NamedPolicy;
 use super::record::Identity;
 use super::rules::{INITIATOR_ACTIONS, INITIATOR_SID, MINIO_POLICY};
+use crate::model::key::NamedPolicy;
 use ringfort_policy::{Context, Effect, Mismatch, Permission, Request, Statement};
 use std::sync::Arc;
 

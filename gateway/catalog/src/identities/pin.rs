@@ -3,33 +3,15 @@
 //! Changes find their record by name. Between the authorization and the write, that name can pass to another user, group, role or
 //! policy, whose path and tags the requester has no right to.
 
-use super::record::{Identity, IdentityKind, ManagedPolicy};
+use super::record::{Identified, Identity, IdentityKind, ManagedPolicy};
 use super::store::{POLICY, register};
 use crate::Catalog;
-use crate::record::Record;
 use std::sync::Arc;
 
 /// The id that a register must hold.
 pub(crate) struct PinnedName {
     register: String,
     id: String,
-}
-
-/// A record whose id, unlike its name, is never reused.
-pub(super) trait Identified: Record {
-    fn id(&self) -> &str;
-}
-
-impl Identified for Identity {
-    fn id(&self) -> &str {
-        &self.id
-    }
-}
-
-impl Identified for ManagedPolicy {
-    fn id(&self) -> &str {
-        &self.id
-    }
 }
 
 impl Catalog {

@@ -3,46 +3,15 @@
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::{initiator, managed};
+use crate::model::key::{NamedPolicy, Principal};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_policy::{Permission, Policy};
+use ringfort_policy::Policy;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
-
-/// A policy, and its name in explanations.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamedPolicy {
-    /// Such as `the policy "read" of group team`.
-    pub name: String,
-    /// The parsed policy.
-    pub rules: Arc<Policy>,
-    /// Whether it is a managed policy that was translated from MinIO's dialect.
-    pub is_from_minio: bool,
-}
-
-/// A requester whose rights are decided by policies.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Principal {
-    /// The value of the condition key `aws:PrincipalType`, such as `User`.
-    pub kind: &'static str,
-    /// Its ARN.
-    pub arn: String,
-    /// Its unique id, the value of `aws:userid`.
-    pub id: String,
-    /// The values of `aws:PrincipalTag/…`.
-    pub tags: Vec<(String, String)>,
-    /// Any one of these can allow a request. They apply if the key's role is [`Role::ByPolicy`].
-    pub policies: Vec<NamedPolicy>,
-    /// Each of these must allow it as well.
-    pub limits: Vec<NamedPolicy>,
-    /// Whether it is a disabled user. Its keys then sign nothing, and start no session.
-    pub is_disabled: bool,
-    /// The permissions that starting an upload does not give it.
-    pub withheld_from_initiator: Vec<Permission>,
-}
 
 impl Catalog {
     /// The key with its policies loaded. `None`: its user no longer exists.

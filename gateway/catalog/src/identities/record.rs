@@ -1,6 +1,5 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
-use super::rules::IMPORT_PATH_PREFIX;
 use crate::CatalogError;
 use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
 use ringfort_policy::account_id;
@@ -9,6 +8,9 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// How the paths of imported users, groups and policies begin.
+pub const IMPORT_PATH_PREFIX: &str = "/minio/";
 
 const KEY_TERMS: Extension<KeyTerms> = Extension::new(ExtensionTag::KEY_TERMS);
 /// The owners of an access key's buckets. A release that skips this matches them by name.
@@ -305,6 +307,23 @@ impl KeyRecord {
 }
 
 records!(Identity, ManagedPolicy);
+
+/// A record whose id, unlike its name, is never reused.
+pub(super) trait Identified: Record {
+    fn id(&self) -> &str;
+}
+
+impl Identified for Identity {
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Identified for ManagedPolicy {
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
 
 #[cfg(test)]
 mod operator_pin {

@@ -36,8 +36,7 @@ pub const INITIATOR_ACTIONS: [Permission; 2] = [
 ];
 /// Marks the statements in [`MINIO_POLICY`] that withhold them.
 pub const INITIATOR_SID: &str = "NotImpliedByPutObject";
-/// How the paths of imported users, groups and policies begin.
-pub const IMPORT_PATH_PREFIX: &str = "/minio/";
+pub use super::record::IMPORT_PATH_PREFIX;
 /// How the names of the policies begin that keep imported users out of the buckets that were not MinIO's.
 pub const BOUNDARY_POLICY: &str = "minio-other-buckets";
 const DESCRIPTION_BYTES_MAX: usize = 1_000;

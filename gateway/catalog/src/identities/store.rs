@@ -1,8 +1,7 @@
 //! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
 
 use super::error::IdentityError;
-use super::pin::Identified;
-use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::record::{Identified, Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::record::{self, Record};
 use crate::registers::{Register, Update};

@@ -1,0 +1,204 @@
+//! An access key, with its principal and its session.
+
+use super::limits::RateLimit;
+use crate::identities::record::{KeyTerms, iam_arn};
+use crate::role::Role;
+use ringfort_policy::{Permission, Policy};
+use std::fmt;
+use std::sync::Arc;
+
+/// The account of the first key, and of every key that names no other.
+pub const ROOT_ACCOUNT: &str = "root";
+
+/// An access key.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AccessKey {
+    /// Its public half.
+    pub id: String,
+    /// Its secret half. Only [`Catalog::access_key`] and a creation unseal it; elsewhere it may be empty.
+    pub secret: String,
+    /// A display name.
+    pub name: String,
+    /// The account that it acts for, shown as Owner/ID.
+    pub owner: String,
+    /// What it may do.
+    pub role: Role,
+    /// The buckets that it is valid for; `None`: all of its account's.
+    pub buckets: Option<Vec<String>>,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// Its limits per second.
+    pub rate_limit: RateLimit,
+    /// The limits per second of its whole account. Only the lookups for a request fill this in.
+    pub account_limit: RateLimit,
+    /// The terms on which it is valid.
+    pub terms: KeyTerms,
+    /// Its user as policies see it; `None`: only the role and the buckets decide.
+    pub principal: Option<Arc<Principal>>,
+    /// The session, if these are temporary credentials.
+    pub session: Option<Arc<Session>>,
+}
+
+impl AccessKey {
+    /// Its user name in policies: its name, or its id if it has none.
+    #[must_use]
+    pub fn user_name(&self) -> &str {
+        match self.name.as_str() {
+            "" => &self.id,
+            name => name,
+        }
+    }
+
+    /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
+    #[must_use]
+    pub fn limited_key(&self) -> Option<&str> {
+        match &self.session {
+            None => Some(&self.id),
+            Some(session) => session.key.as_deref(),
+        }
+    }
+
+    /// Whether these are temporary credentials with the rights of an access key, rather than of a role.
+    #[must_use]
+    pub fn is_of_session_token(&self) -> bool {
+        let session = self.session.as_ref();
+        session.is_some_and(|session| session.role.is_none())
+    }
+
+    /// Whether it has every right over the cluster: it is marked so, is no session, and nothing restricts it.
+    #[must_use]
+    pub fn is_operator(&self) -> bool {
+        self.terms.is_operator
+            && self.session.is_none()
+            && self.role == Role::Admin
+            && self.buckets.is_none()
+            && self.terms.are_plain()
+    }
+
+    /// The ARN by which policies know its user.
+    #[must_use]
+    pub fn arn(&self) -> String {
+        match &self.principal {
+            Some(principal) => principal.arn.clone(),
+            None => iam_arn(&self.owner, &format!("user/{}", self.user_name())),
+        }
+    }
+
+    /// Whether it has an expiry or its own policy, or came from a role assumed with credentials that did. By making changes in
+    /// IAM, such credentials could give themselves or somebody else a key without these limits.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        let session = self.session.as_ref();
+        let role = session.and_then(|session| session.role.as_ref());
+        self.terms.expires_ms.is_some()
+            || self.terms.policy.is_some()
+            || role.is_some_and(|role| role.is_limited)
+    }
+}
+
+impl fmt::Debug for AccessKey {
+    /// Without the secret: it must not reach a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessKey")
+            .field("id", &self.id)
+            .field("owner", &self.owner)
+            .field("role", &self.role)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The key to create.
+#[derive(Clone)]
+pub struct NewKey {
+    /// `None`: generate one.
+    pub id: Option<String>,
+    /// `None`: generate one.
+    pub secret: Option<String>,
+    /// A display name.
+    pub name: String,
+    /// What it may do.
+    pub role: Role,
+    /// The buckets that it is valid for; `None`: all of its account's.
+    pub buckets: Option<Vec<String>>,
+    /// The account that it acts for; `None`: that of the first key, `root`.
+    pub owner: Option<String>,
+}
+
+impl NewKey {
+    /// A key with a generated id and secret, valid for all buckets of the first account.
+    #[must_use]
+    pub const fn drawn(role: Role) -> Self {
+        Self {
+            id: None,
+            secret: None,
+            name: String::new(),
+            role,
+            buckets: None,
+            owner: None,
+        }
+    }
+}
+
+/// A policy, and its name in explanations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedPolicy {
+    /// Such as `the policy "read" of group team`.
+    pub name: String,
+    /// The parsed policy.
+    pub rules: Arc<Policy>,
+    /// Whether it is a managed policy that was translated from MinIO's dialect.
+    pub is_from_minio: bool,
+}
+
+/// A requester whose rights are decided by policies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// The value of the condition key `aws:PrincipalType`, such as `User`.
+    pub kind: &'static str,
+    /// Its ARN.
+    pub arn: String,
+    /// Its unique id, the value of `aws:userid`.
+    pub id: String,
+    /// The values of `aws:PrincipalTag/…`.
+    pub tags: Vec<(String, String)>,
+    /// Any one of these can allow a request. They apply if the key's role is [`Role::ByPolicy`].
+    pub policies: Vec<NamedPolicy>,
+    /// Each of these must allow it as well.
+    pub limits: Vec<NamedPolicy>,
+    /// Whether it is a disabled user. Its keys then sign nothing, and start no session.
+    pub is_disabled: bool,
+    /// The permissions that starting an upload does not give it.
+    pub withheld_from_initiator: Vec<Permission>,
+}
+
+/// A session: how long temporary credentials are valid, and who uses them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Session {
+    /// When it began, milliseconds since 1970.
+    pub issued_ms: u64,
+    /// When it ends, milliseconds since 1970.
+    pub expires_ms: u64,
+    /// The access key that obtained them, directly or through other sessions; `None`: an identity provider vouched for the user.
+    pub key: Option<String>,
+    /// Tells that access key from any other that has had its id.
+    pub key_fingerprint: Option<[u8; 32]>,
+    /// The role that was assumed; `None`: it has the rights of the access key that asked for it.
+    pub role: Option<SessionRole>,
+}
+
+/// The role that a session has assumed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionRole {
+    /// The role's name.
+    pub name: String,
+    /// The role's id.
+    pub id: String,
+    /// The session's name.
+    pub session: String,
+    /// The identity provider that vouched for it, as its URL without the scheme.
+    pub provider: Option<String>,
+    /// The claims that the session keeps from that provider's token.
+    pub claims: Vec<(String, String)>,
+    /// Whether the credentials that assumed it were limited: [`AccessKey::is_limited`].
+    pub is_limited: bool,
+}

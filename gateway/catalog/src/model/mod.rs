@@ -1,0 +1,7 @@
+//! Buckets and access keys as plain values. Nothing here reads or writes a register.
+
+pub(crate) mod bucket;
+pub(crate) mod feed;
+pub(crate) mod key;
+pub(crate) mod limits;
+pub(crate) mod snapshots;
