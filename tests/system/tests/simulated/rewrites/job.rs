@@ -4,7 +4,7 @@ use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
 use ringfort_kms::KeyName;
-use ringfort_rewrite::{RewriteAction, RewriteProgress, Rewrites, key_usage_page};
+use ringfort_rewrite::{RewriteAction, RewriteJob, RewriteProgress, Rewrites, key_usage_page};
 
 impl Store {
     pub(super) async fn start(&self, action: RewriteAction) {
@@ -27,6 +27,24 @@ impl Store {
             "the rewrite does not end: {:?}",
             Rewrites(&self.catalog).list().await
         );
+    }
+
+    /// Starts a rewrite, and ends each of its uploads as a competing job would. Returns the job once it has ended or paused.
+    async fn contend(&self) -> RewriteJob {
+        let network = &self.cluster.world.network;
+        network.delay("StoreChunk", Duration::from_millis(500));
+        self.start(RewriteAction::Encrypt).await;
+        let (coordinator, row) = (self.objects.coordinator(), self.object().row());
+        for _ in 0..1_000 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let ended = coordinator.expire_rewrites(self.bucket.reference, &row, 0);
+            ended.await.unwrap();
+            let job = Rewrites(&self.catalog).list().await.unwrap().remove(0);
+            if job.is_done || job.progress.last_error.is_some() {
+                return job;
+            }
+        }
+        panic!("the rewrite neither ends nor pauses");
     }
 
     /// The generations in use, each with its versions and uploads.
@@ -148,6 +166,38 @@ fn an_unreadable_version_is_reported_and_keeps_no_other_waiting() {
         let progress = store.await_end().await;
         assert_eq!((progress.rewritten, progress.failed), (1, 1));
         assert!(progress.last_error.unwrap().contains("no intact copy"));
+    });
+}
+
+#[test]
+fn a_rewrite_waits_for_a_busy_key() {
+    on_store(async |store| {
+        store.put(CHUNKED).await;
+        let job = store.contend().await;
+        assert_eq!((job.is_done, job.progress.failed), (false, 0), "{job:?}");
+        let progress = store.await_end().await;
+        assert_eq!((progress.rewritten, progress.last_error), (1, None));
+    });
+}
+
+#[test]
+fn a_key_that_is_always_overwritten_holds_up_no_rewrite() {
+    on_store(async |mut store| {
+        store.send(Method::PUT, "/plain", &[], "").await;
+        store.bucket = store.catalog.require_bucket("plain").await.unwrap();
+        let put = || store.send(Method::PUT, "/plain/k", &[], body(CHUNKED));
+        put().await;
+        let overwrite = async {
+            loop {
+                put().await;
+            }
+        };
+        let job: RewriteJob = tokio::select! {
+            biased;
+            job = store.contend() => job,
+            never = overwrite => never,
+        };
+        assert_eq!((job.is_done, job.progress.failed), (true, 0), "{job:?}");
     });
 }
 
