@@ -13,8 +13,7 @@ use crate::{SourceClient, buckets, source};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
-use ringfort_catalog::{CachedPoll, Register};
-use ringfort_catalog::{Catalog, CatalogError};
+use ringfort_catalog::{CachedPoll, Catalog, CatalogError, Register};
 use ringfort_jobs::{
     Backoff, Heartbeat, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule,
     SharedJob, Step, report, schedule,
