@@ -1,0 +1,378 @@
+//! The scratch index: where the records of all disks are, in key order. It holds no bodies and no encryption keys.
+//!
+//! It is one sorted table, whose keys begin with a [`Section`]. Adding a record twice changes nothing, so a scan can repeat a segment.
+//! Only the release that wrote it reads it.
+
+use crate::error::{ExtractError, Result, index_failure};
+use crate::partitions::Fact;
+use crate::register::{Register, RegisterMerge, RowRecord};
+use crate::report::Damage;
+use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
+use ringfort_engine::salvage::{Entry, FactKey, LogRecord};
+use ringfort_engine::segment::location::{Location, Position};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::piece::chunk_of;
+use ringfort_types::catalog::BUCKET_PREFIX;
+use ringfort_types::extensions::encode;
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("records");
+const CACHE_BYTES: usize = 64 << 20;
+/// Entries are sorted in memory first, so that each commit passes over the tree once.
+const BATCH_BYTES: usize = 48 << 20;
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
+#[derive(Clone, Copy)]
+enum Section {
+    Fingerprint,
+    Scanned,
+    Damage,
+    Floors,
+    Epochs,
+    Joins,
+    Syncs,
+    Losses,
+    KeyPartitions,
+    Buckets,
+    Rows,
+    Pieces,
+}
+
+impl Section {
+    fn key(self, parts: &[&[u8]]) -> Vec<u8> {
+        let mut key = parts.concat();
+        key.insert(0, self as u8);
+        key
+    }
+}
+
+/// A record on one of the disks, which are numbered from 0.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Place {
+    pub(crate) disk: usize,
+    pub(crate) location: Location,
+}
+
+type StoredPlace = (usize, u64, u64, u32, u32);
+/// A removal has no partition.
+type StoredRow = (ObjectKey, Option<PartitionId>, Ballot, u64, StoredPlace);
+
+impl Place {
+    fn stored(self) -> StoredPlace {
+        let at = self.location;
+        (
+            self.disk,
+            at.position.segment,
+            at.position.offset,
+            at.meta_len,
+            at.payload_len,
+        )
+    }
+
+    fn of((disk, segment, offset, meta_len, payload_len): StoredPlace) -> Self {
+        let position = Position { segment, offset };
+        let location = Location {
+            position,
+            meta_len,
+            payload_len,
+        };
+        Self { disk, location }
+    }
+
+    /// A disk's later records come first, because they may be repairs of the earlier ones.
+    fn order(self) -> Vec<u8> {
+        let at = self.location.position;
+        [self.disk as u64, !at.segment, !at.offset]
+            .map(u64::to_be_bytes)
+            .concat()
+    }
+}
+
+/// The index while the logs are scanned.
+pub(crate) struct IndexWriter {
+    database: Database,
+    batch: BTreeMap<Vec<u8>, Vec<u8>>,
+    batch_bytes: usize,
+}
+
+impl IndexWriter {
+    /// Opens the file, and empties it unless it was made from disks with this fingerprint.
+    pub(crate) fn open(path: &Path, fingerprint: [u8; 32]) -> Result<Self> {
+        let database = match Database::builder().set_cache_size(CACHE_BYTES).create(path) {
+            Err(DatabaseError::DatabaseAlreadyOpen) => {
+                let why = "another `ringfort extract` is writing to the --to folder";
+                return Err(ExtractError::Failed(why.to_owned()));
+            }
+            opened => opened.map_err(index_failure)?,
+        };
+        let mut writer = Self {
+            database,
+            batch: BTreeMap::new(),
+            batch_bytes: 0,
+        };
+        writer.commit()?;
+        let key = Section::Fingerprint.key(&[&fingerprint]);
+        if !writer.has(&key)? {
+            let transaction = writer.database.begin_write().map_err(index_failure)?;
+            transaction.delete_table(TABLE).map_err(index_failure)?;
+            transaction.commit().map_err(index_failure)?;
+            writer.put(key, Vec::new())?;
+            writer.commit()?;
+        }
+        Ok(writer)
+    }
+
+    pub(crate) fn is_scanned(&self, disk: usize, segment: u64) -> Result<bool> {
+        self.has(&Section::Scanned.key(&[&encode(&(disk, segment))]))
+    }
+
+    pub(crate) fn set_scanned(&mut self, disk: usize, segment: u64) -> Result<()> {
+        self.put(
+            Section::Scanned.key(&[&encode(&(disk, segment))]),
+            Vec::new(),
+        )
+    }
+
+    pub(crate) fn add_damage(&mut self, damage: &Damage) -> Result<()> {
+        let value = encode(&(&damage.disk, &damage.file, damage.offset, &damage.reason));
+        self.put(Section::Damage.key(&[&value]), value)
+    }
+
+    pub(crate) fn add(&mut self, disk: usize, record: &LogRecord) -> Result<()> {
+        let place = Place {
+            disk,
+            location: record.location,
+        };
+        match &*record.entry {
+            Entry::Row {
+                key,
+                ballot,
+                partition,
+                ..
+            } => {
+                self.add_key_partition(key.bucket, *partition)?;
+                self.add_row(key, Some(*partition), *ballot, record.sequence, place)
+            }
+            Entry::DropRow { key, ballot } => {
+                self.add_row(key, None, *ballot, record.sequence, place)
+            }
+            Entry::Chunk { id, owner, .. } => {
+                self.add_key_partition(owner.bucket, owner.partition)?;
+                self.add_piece(*id, place)
+            }
+            Entry::Link { id, target, .. } => self.add_piece(
+                *id,
+                Place {
+                    disk,
+                    location: *target,
+                },
+            ),
+            Entry::Fact { key, value } => self.add_fact(disk, *key, *value),
+            // A manifest's digests decide whether bytes are right, so a deleted copy is as good as any.
+            Entry::DeleteChunk { .. } | Entry::EndMarker => Ok(()),
+        }
+    }
+
+    fn add_row(
+        &mut self,
+        row: &RowKey,
+        partition: Option<PartitionId>,
+        ballot: Ballot,
+        sequence: u64,
+        place: Place,
+    ) -> Result<()> {
+        let is_bucket_record =
+            row.bucket == BucketId::SYSTEM && row.key.as_str().starts_with(BUCKET_PREFIX);
+        if !is_bucket_record {
+            if row.bucket.may_use_reserve() || row.part.is_some() {
+                return Ok(());
+            }
+            self.put(Section::Buckets.key(&[&row.bucket.0]), encode(&row.bucket))?;
+        }
+        // A key sorts before the rows of its versions, whose names go on with one zero. Removals come before values.
+        let kind = [0, 0, u8::from(partition.is_some())];
+        let highest_first = ballot.to_bytes().map(|byte| !byte);
+        let key = Section::Rows.key(&[
+            &row.bucket.0,
+            row.key.as_bytes(),
+            &kind,
+            &highest_first,
+            &place.order(),
+        ]);
+        self.put(
+            key,
+            encode(&(&row.key, partition, ballot, sequence, place.stored())),
+        )
+    }
+
+    fn add_piece(&mut self, id: ChunkId, place: Place) -> Result<()> {
+        let key = Section::Pieces.key(&[&chunk_of(id.0), &id.0, &place.order()]);
+        self.put(key, encode(&(id, place.stored())))
+    }
+
+    fn add_key_partition(&mut self, bucket: BucketId, partition: PartitionId) -> Result<()> {
+        let value = encode(&(partition, bucket == BucketId::SYSTEM));
+        self.put(Section::KeyPartitions.key(&[&value]), value)
+    }
+
+    fn add_fact(&mut self, disk: usize, key: FactKey, value: Ballot) -> Result<()> {
+        let (section, partition) = match key {
+            FactKey::Floor(partition) => (Section::Floors, partition),
+            FactKey::Epoch(partition) => (Section::Epochs, partition),
+            FactKey::Joined(partition) => (Section::Joins, partition),
+            FactKey::Synced(partition) => (Section::Syncs, partition),
+            FactKey::Lost(partition) => (Section::Losses, partition),
+            FactKey::Bound(_) | FactKey::Generation(_) => return Ok(()),
+        };
+        let value = encode(&(disk, partition, value));
+        self.put(section.key(&[&value]), value)
+    }
+
+    fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<()> {
+        let bytes = key.capacity() + value.capacity() + ENTRY_OVERHEAD_BYTES;
+        if self.batch.insert(key, value).is_none() {
+            self.batch_bytes += bytes;
+        }
+        if self.batch_bytes >= BATCH_BYTES {
+            self.commit()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn commit(&mut self) -> Result<()> {
+        let transaction = self.database.begin_write().map_err(index_failure)?;
+        let mut table = transaction.open_table(TABLE).map_err(index_failure)?;
+        for (key, value) in std::mem::take(&mut self.batch) {
+            table.insert(&key[..], &value[..]).map_err(index_failure)?;
+        }
+        drop(table);
+        self.batch_bytes = 0;
+        transaction.commit().map_err(index_failure)
+    }
+
+    fn has(&self, key: &[u8]) -> Result<bool> {
+        let found = self.table()?.get(key).map_err(index_failure)?;
+        Ok(found.is_some())
+    }
+
+    fn table(&self) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>> {
+        let transaction = self.database.begin_read().map_err(index_failure)?;
+        transaction.open_table(TABLE).map_err(index_failure)
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Index> {
+        self.commit()?;
+        Ok(Index {
+            table: self.table()?,
+            _database: self.database,
+        })
+    }
+}
+
+/// The finished index.
+pub(crate) struct Index {
+    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    _database: Database,
+}
+
+type Entries<T> = Box<dyn Iterator<Item = Result<T>>>;
+
+impl Index {
+    pub(crate) fn damage(&self) -> Result<Entries<Damage>> {
+        let entries = self.entries(Section::Damage.key(&[]))?;
+        let damage = |(disk, file, offset, reason)| Damage {
+            disk,
+            file,
+            offset,
+            reason,
+        };
+        Ok(Box::new(entries.map(move |it| it.map(damage))))
+    }
+
+    pub(crate) fn facts(&self, mut visit: impl FnMut(usize, PartitionId, Fact)) -> Result<()> {
+        let mut read = |section: Section, fact: fn(Ballot) -> Fact| {
+            for entry in self.entries(section.key(&[]))? {
+                let (disk, partition, value) = entry?;
+                visit(disk, partition, fact(value));
+            }
+            Ok(())
+        };
+        read(Section::Floors, Fact::Floor)?;
+        read(Section::Epochs, |it| Fact::Epoch(Epoch(it.time.0)))?;
+        read(Section::Joins, |it| Fact::Joined(Epoch(it.time.0)))?;
+        read(Section::Syncs, |it| Fact::Synced(Epoch(it.time.0)))?;
+        // It is stored as the join epoch plus one.
+        read(Section::Losses, |it| {
+            Fact::Lost(Epoch(it.time.0.saturating_sub(1)))
+        })
+    }
+
+    /// The partitions in which keys were seen, and whether those were the catalog's.
+    pub(crate) fn key_partitions(&self) -> Result<Vec<(PartitionId, bool)>> {
+        self.entries(Section::KeyPartitions.key(&[]))?.collect()
+    }
+
+    /// The clients' buckets that have any records.
+    pub(crate) fn buckets(&self) -> Result<Vec<BucketId>> {
+        self.entries(Section::Buckets.key(&[]))?.collect()
+    }
+
+    /// A chunk's fragments by index, and then its whole copies.
+    pub(crate) fn pieces(&self, chunk: ChunkId) -> Result<Vec<(ChunkId, Place)>> {
+        let entries = self.entries(Section::Pieces.key(&[&chunk_of(chunk.0)]))?;
+        entries
+            .map(|it| it.map(|(id, place)| (id, Place::of(place))))
+            .collect()
+    }
+
+    /// The registers that some disk still holds, by key. Each key is followed by its older versions, newest first.
+    pub(crate) fn registers(&self, bucket: BucketId, prefix: &str) -> Result<Entries<Register>> {
+        let start = Section::Rows.key(&[&bucket.0, prefix.as_bytes()]);
+        let mut rows = self.entries::<StoredRow>(start)?.peekable();
+        let mut next = move || {
+            let mut merge = RegisterMerge::default();
+            while let Some(row) = rows.next() {
+                let (key, partition, ballot, sequence, place) = row?;
+                let place = Place::of(place);
+                match partition {
+                    Some(partition) => merge.add_value(
+                        sequence,
+                        RowRecord {
+                            ballot,
+                            partition,
+                            place,
+                        },
+                    ),
+                    None => merge.add_removal(sequence, place.disk),
+                }
+                let goes_on = rows
+                    .peek()
+                    .is_some_and(|it| it.as_ref().map_or(true, |it| it.0 == key));
+                if !goes_on
+                    && let Some(register) =
+                        std::mem::take(&mut merge).finish(RowKey::object(bucket, key))
+                {
+                    return Ok(Some(register));
+                }
+            }
+            Ok(None)
+        };
+        Ok(Box::new(std::iter::from_fn(move || next().transpose())))
+    }
+
+    fn entries<T: DeserializeOwned + 'static>(&self, prefix: Vec<u8>) -> Result<Entries<T>> {
+        let range = self
+            .table
+            .range::<&[u8]>(&prefix[..]..)
+            .map_err(index_failure)?;
+        Ok(Box::new(range.map_while(move |entry| match entry {
+            Ok((key, _)) if !key.value().starts_with(&prefix) => None,
+            Ok((_, value)) => Some(postcard::from_bytes(value.value()).map_err(index_failure)),
+            Err(error) => Some(Err(index_failure(error))),
+        })))
+    }
+}

@@ -1,0 +1,206 @@
+//! Fills the scratch index from the logs. It skips the bytes of chunks, and the segments that an earlier run has finished.
+
+use crate::error::{ExtractError, Result};
+use crate::index::IndexWriter;
+use crate::report::Damage;
+use crate::target::Target;
+use crate::{Event, Source};
+use ringfort_engine::salvage::{LogItem, LogReader};
+use ringfort_types::extensions::encode;
+use std::io::ErrorKind;
+
+/// An interruption loses the work of at most so many.
+const SEGMENTS_PER_COMMIT: u64 = 256;
+const INDEX_FILE: &str = "index.redb";
+
+/// A disk's log, and its name in messages.
+pub(crate) struct Log {
+    name: String,
+    pub(crate) reader: LogReader,
+    pub(crate) segments: Vec<u64>,
+}
+
+impl Log {
+    pub(crate) fn damage(
+        &self,
+        file: &str,
+        offset: Option<u64>,
+        reason: impl Into<String>,
+    ) -> Damage {
+        Damage {
+            disk: self.name.clone(),
+            file: file.to_owned(),
+            offset,
+            reason: reason.into(),
+        }
+    }
+}
+
+pub(crate) fn open(sources: &[Source]) -> Result<Vec<Log>> {
+    let mut logs: Vec<Log> = Vec::new();
+    for Source { name, disk } in sources.iter().cloned() {
+        let reader = LogReader::open(disk)
+            .map_err(|error| ExtractError::Failed(format!("cannot read {name}: {error}")))?;
+        let Some(reader) = reader else {
+            let why = format!(
+                "neither the anchor nor a segment in {name} can be read: leave this disk out"
+            );
+            return Err(ExtractError::Invalid(why));
+        };
+        if let Some(first) = logs
+            .first()
+            .filter(|it| it.reader.ids().1 != reader.ids().1)
+        {
+            let why = format!(
+                "{} and {name} belong to different clusters: extract each on its own",
+                first.name
+            );
+            return Err(ExtractError::Invalid(why));
+        }
+        let segments = reader.segments();
+        logs.push(Log {
+            name,
+            reader,
+            segments,
+        });
+    }
+    Ok(logs)
+}
+
+/// Changes with the release, the choice of disks, and whatever a node or a copy adds to them.
+pub(crate) fn fingerprint(logs: &[Log]) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(env!("CARGO_PKG_VERSION").as_bytes());
+    for log in logs {
+        let synced = log.reader.synced().map(|it| (it.segment, it.offset));
+        hasher.update(&encode(&(
+            &log.name,
+            log.reader.ids(),
+            synced,
+            &log.segments,
+        )));
+        for segment in &log.segments {
+            hasher.update(&encode(&log.reader.file_len(*segment)));
+        }
+    }
+    hasher.finalize().into()
+}
+
+pub(crate) fn run(logs: &[Log], index: &mut IndexWriter, target: &mut Target<'_>) -> Result<()> {
+    let mut left: u64 = logs.iter().map(|it| it.segments.len() as u64).sum();
+    for (disk, log) in logs.iter().enumerate() {
+        let mut scan = DiskScan {
+            disk,
+            log,
+            index,
+            gaps: 0,
+        };
+        for segment in &log.segments {
+            target.observe(Event::Scanning(left));
+            scan.segment(*segment)?;
+            left -= 1;
+            if left.is_multiple_of(SEGMENTS_PER_COMMIT) {
+                scan.index.commit()?;
+            }
+        }
+        scan.check_files()?;
+        index.commit()?;
+    }
+    Ok(())
+}
+
+struct DiskScan<'a> {
+    disk: usize,
+    log: &'a Log,
+    index: &'a mut IndexWriter,
+    gaps: u64,
+}
+
+impl DiskScan<'_> {
+    fn segment(&mut self, segment: u64) -> Result<()> {
+        if self.index.is_scanned(self.disk, segment)? {
+            return Ok(());
+        }
+        let (log, file, gaps_before) = (self.log, LogReader::file_name(segment), self.gaps);
+        let mut noted = Ok(());
+        let scanned = log.reader.scan(segment, &mut |item| {
+            noted = self.note(&file, item);
+            noted.is_ok()
+        });
+        noted?;
+        match scanned {
+            Ok(()) if self.gaps == gaps_before => self.index.set_scanned(self.disk, segment),
+            // A continued run must learn again that this disk has gaps.
+            Ok(()) => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Unsupported => Err(ExtractError::Invalid(
+                format!("{}/{file}: {error}: extract with that release", log.name),
+            )),
+            Err(error) => self.gap(&file, None, format!("it cannot be read: {error}")),
+        }
+    }
+
+    /// The disk's own index knows which segments are missing, and which keys the gaps have held. Without those, an overwritten value
+    /// would pass for the newest.
+    fn check_files(&mut self) -> Result<()> {
+        let reader = &self.log.reader;
+        if reader.synced().is_none() {
+            self.gap(
+                "anchor",
+                None,
+                "it cannot be read, so the end of the log may be missing".to_owned(),
+            )?;
+        }
+        let missing = match reader.missing_segments() {
+            Ok(missing) => missing,
+            Err(why) => {
+                return self.gap(
+                    INDEX_FILE,
+                    None,
+                    format!("it cannot tell whether segments are missing: {why}"),
+                );
+            }
+        };
+        for segment in missing {
+            self.gap(
+                &LogReader::file_name(segment),
+                None,
+                "it is missing".to_owned(),
+            )?;
+        }
+        if self.gaps == 0 {
+            return Ok(());
+        }
+        let mut noted = Ok(());
+        let listed = reader.indexed_rows(&mut |item| {
+            noted = self.note(INDEX_FILE, item);
+            noted.is_ok()
+        });
+        noted?;
+        listed.or_else(|why| {
+            self.gap(
+                INDEX_FILE,
+                None,
+                format!("it cannot name the keys in the holes: {why}"),
+            )
+        })
+    }
+
+    fn note(&mut self, file: &str, item: LogItem) -> Result<()> {
+        match item {
+            LogItem::Record(record) => self.index.add(self.disk, &record),
+            LogItem::Hole(range) => {
+                let reason = match range.end.saturating_sub(range.start) {
+                    0 => "its end is missing".to_owned(),
+                    bytes => format!("a hole of {bytes} bytes"),
+                };
+                self.gap(file, Some(range.start), reason)
+            }
+        }
+    }
+
+    fn gap(&mut self, file: &str, offset: Option<u64>, reason: String) -> Result<()> {
+        self.gaps += 1;
+        self.index
+            .add_damage(&self.log.damage(file, offset, reason))
+    }
+}
