@@ -239,8 +239,8 @@ impl<K: Ord, S: Clone> MetricCache<K, S> {
 
 /// One request answered.
 pub fn request_done(operation: &'static str, status: u16, took: Duration) {
-    static RESULT_TTL: MetricCache<(u16, &str), (Counter, Histogram)> = MetricCache::new();
-    let (count, seconds) = RESULT_TTL.get((status, operation), || {
+    static SERIES: MetricCache<(u16, &str), (Counter, Histogram)> = MetricCache::new();
+    let (count, seconds) = SERIES.get((status, operation), || {
         let seconds = histogram!(REQUEST_SECONDS, "operation" => operation);
         (requests(operation, status), seconds)
     });
@@ -262,10 +262,10 @@ pub fn bytes_sent(operation: &'static str, bytes: u64) {
 }
 
 fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {
-    static RESULT_TTL: MetricCache<(&str, &str), Counter> = MetricCache::new();
+    static SERIES: MetricCache<(&str, &str), Counter> = MetricCache::new();
     if bytes > 0 {
         let find = || counter!(name, "operation" => operation);
-        RESULT_TTL.get((name, operation), find).increment(bytes);
+        SERIES.get((name, operation), find).increment(bytes);
     }
 }
 
@@ -296,8 +296,8 @@ impl InFlight {
     /// One more of [`REQUESTS_IN_FLIGHT`].
     #[must_use]
     pub fn request() -> Self {
-        static RESULT_TTL: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
-        Self::new(RESULT_TTL.clone())
+        static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
+        Self::new(SERIES.clone())
     }
 
     /// One more of [`CONNECTIONS`].

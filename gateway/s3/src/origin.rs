@@ -94,7 +94,7 @@ pub fn is_forwarded(headers: &HeaderMap) -> bool {
         "x-forwarded-proto",
         "x-real-ip",
     ];
-    names.iter().any(|name| headers.contains_key(*name))
+    headers.keys().any(|name| names.contains(&name.as_str()))
 }
 
 /// `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`. Proxies rarely add to a list of schemes, so it cannot be

@@ -73,6 +73,9 @@ const COMPANIONS: [(&str, &[&str]); 4] = [
 
 /// The one sub-resource that the query names.
 pub(super) fn sub_resource(query: &Query) -> Result<Option<&'static str>, S3Error> {
+    if query.iter().next().is_none() {
+        return Ok(None);
+    }
     let mut found: Vec<&'static str> = SERVED
         .iter()
         .chain(NOT_SERVED)

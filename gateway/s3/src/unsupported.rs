@@ -47,6 +47,10 @@ pub fn refuse_unsupported_headers(
 ) -> Result<(), S3Error> {
     for (name, value) in headers {
         let name = name.as_str();
+        // Every signed request has these.
+        if matches!(name, "x-amz-content-sha256" | "x-amz-date") {
+            continue;
+        }
         if let Some(feature) = name.strip_prefix("x-amz-") {
             // No valid value of any of these headers has non-ASCII bytes.
             let value = value.to_str().unwrap_or("\u{fffd}");

@@ -119,7 +119,7 @@ async fn respond(
     let (incoming, progress) = RequestBody::new(body, gateway.config());
     let page = CorsContext::of(&parts, &gateway);
     let is_proxied_upload = !progress.is_at_end() && is_forwarded(&parts.headers);
-    let expects_continue = parts.headers.contains_key(EXPECT);
+    let expects_continue = is_proxied_upload && parts.headers.contains_key(EXPECT);
     let mut permit = None;
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";

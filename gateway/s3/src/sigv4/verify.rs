@@ -339,7 +339,7 @@ impl Verifier {
             let key = self.signing_keys.of(secret, claim);
             let is_signed = |query: &Query, headers: &HeaderMap| {
                 let text = string_to_sign(claim, &spell(query, headers));
-                is_signature(&key.hmac, &text, &signature)
+                text.is_some_and(|text| is_signature(&key.hmac, &text, &signature))
                     && !names.iter().any(|name| is_missing(name, headers))
             };
             let is_signed_with_spaces =
@@ -357,17 +357,17 @@ impl Verifier {
             }
         }
         let canonical = spell(&query, &headers);
-        let text = string_to_sign(claim, &canonical);
+        let text = string_to_sign(claim, &canonical).unwrap_or_default();
         Err(request_mismatch(claim, &headers, &canonical, &text))
     }
 }
 
-fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> String {
-    let (hash, scope) = (
-        hex::encode(Sha256::digest(canonical)),
-        claim.credential.scope(),
-    );
-    [super::ALGORITHM, claim.time.basic(), &scope, &hash].join("\n")
+fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> Option<String> {
+    // Every request comes here, and `hex::encode` pushes one character at a time.
+    let mut digits = [0; 64];
+    hex::encode_to_slice(Sha256::digest(canonical), &mut digits).ok()?;
+    let (hash, scope) = (str::from_utf8(&digits).ok()?, claim.credential.scope());
+    Some([super::ALGORITHM, claim.time.basic(), &scope, hash].join("\n"))
 }
 
 /// The headers as the presigner of a URL saw them. Some SDKs (version 2 of JavaScript's, .NET's) move `x-amz-*` headers into the
