@@ -131,15 +131,3 @@ impl CorsContext {
         }
     }
 }
-
-/// Browsers send the console's cookies to every port of its host. A signature error quotes the signed headers, so a script in an
-/// object could read the session from it.
-pub(super) fn drop_console_cookies(headers: &mut http::HeaderMap) {
-    let has_one = headers.get_all(http::header::COOKIE).iter().any(|line| {
-        let line = String::from_utf8_lossy(line.as_bytes());
-        line.contains("ringfort-session-") || line.contains("ringfort-oidc-")
-    });
-    if has_one {
-        headers.remove(http::header::COOKIE);
-    }
-}

@@ -238,7 +238,6 @@ async fn handle(
     audit: &mut RequestLog,
 ) -> Result<Response, S3Error> {
     check_section_size(&parts.headers)?;
-    browser::drop_console_cookies(&mut parts.headers);
     if parts.method == Method::OPTIONS || gateway.config().is_website {
         audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
     }

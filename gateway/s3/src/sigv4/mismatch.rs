@@ -11,7 +11,8 @@ use http::header::{CONTENT_LENGTH, HOST, HeaderName};
 
 const SHOWN_BYTES_MAX: usize = 8 * 1024;
 
-/// Headers and query parameters.
+/// Headers and query parameters. Browsers send the console's cookies to every port of its host, and a script in an object must not
+/// read the session from an error.
 const SECRETS: [&str; 6] = [
     "authorization",
     "cookie",
