@@ -60,7 +60,7 @@ pub(super) async fn batch_upload(
         .reload_bucket(request.addressed_name(&bucket))
         .await?;
     for entry in &entries {
-        let allowed = authorized_put(request, &bucket, entry).await;
+        let allowed = check(request, &bucket, entry).await;
         allowed.map_err(|failure| entry_error(request, entry, &failure))?;
         tokio::task::consume_budget().await;
     }
@@ -76,19 +76,24 @@ pub(super) async fn batch_upload(
     Ok(response)
 }
 
-/// The PutObject that an entry stands for, if it is valid and allowed.
+/// The PutObject that an entry stands for. It is not kept from check to write: each copies the request's head, and those of all
+/// entries could take more memory than the archive.
+fn implied_put(request: &RequestContext, entry: &BatchEntry) -> Result<RequestContext, S3Error> {
+    let headers = entry.headers(request.headers());
+    check_section_size(&headers)?;
+    request.implied(Operation::PutObject, Some(entry.key.clone()), headers)
+}
+
+/// Fails unless the entry is valid and allowed.
 #[boxed]
-async fn authorized_put(
+async fn check(
     request: &RequestContext,
     bucket: &Bucket,
     entry: &BatchEntry,
-) -> Result<RequestContext, OperationError> {
-    let headers = entry.headers(request.headers());
-    check_section_size(&headers)?;
-    let put = request.implied(Operation::PutObject, Some(entry.key.clone()), headers)?;
+) -> Result<(), OperationError> {
+    let put = implied_put(request, entry)?;
     put.authorize(bucket, &put.access()).await?;
-    put_options(&put, bucket)?;
-    Ok(put)
+    put_options(&put, bucket).map(drop)
 }
 
 /// After a failure, no further write begins, and none is cancelled.
@@ -118,13 +123,14 @@ async fn store_all(
     first_error.get().cloned().map_or(Ok(()), Err)
 }
 
+/// `bucket` is the one that [`check`] has seen.
 #[boxed]
 async fn store(
     request: &RequestContext,
     mut bucket: Arc<Bucket>,
     entry: &BatchEntry,
 ) -> Result<(), OperationError> {
-    let put = authorized_put(request, &bucket, entry).await?;
+    let put = implied_put(request, entry)?;
     for _ in 0..ATTEMPTS_MAX {
         let reader = Box::new(PayloadReader::plain(
             entry.body.len() as u64,

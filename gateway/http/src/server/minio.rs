@@ -33,6 +33,7 @@ pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminE
     }
     let route = Route::find(&parts.method, path);
     // Admin clients sign without a region, which no S3 client may. Python's can be given one, and has its S3 client's name.
+    // `Dialect::of` would not do: it also covers MinIO's other S3 clients, to which these paths are objects.
     let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
         || has(USER_AGENT, "madmin-go/")
         || has(USER_AGENT, "minio-py/") && route.is_ok();
