@@ -123,6 +123,14 @@ impl<'a> Reader<'a> {
         resolved.map_err(|why| self.wrong(why))
     }
 
+    /// Text that stands for a number, a switch or a choice. If it is blank, the caller's error says what to write.
+    fn word(self) -> Result<String, FileError> {
+        match self.node.is_blank() {
+            true => Ok(String::new()),
+            false => self.text(),
+        }
+    }
+
     fn open(self, sealed: &str) -> Result<String, String> {
         let (keys, context) = (
             self.sources.keys(),
@@ -141,7 +149,7 @@ impl<'a> Reader<'a> {
     }
 
     fn number(self) -> Result<u64, FileError> {
-        let text = self.text()?;
+        let text = self.word()?;
         if self.keys.1.ends_with("_s") && text.ends_with(char::is_alphabetic) {
             let span = parse_span(&text).filter(|it| it.subsec_nanos() == 0);
             let why = "expected whole seconds, such as 3600, 90m or 1d12h";
@@ -185,7 +193,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FileError> {
-        let value = boolean(&self.text()?);
+        let value = boolean(&self.word()?);
         visitor.visit_bool(value.ok_or_else(|| self.wrong("expected true or false"))?)
     }
 
@@ -258,7 +266,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FileError> {
-        visitor.visit_enum(StringDeserializer::new(self.text()?))
+        visitor.visit_enum(StringDeserializer::new(self.word()?))
     }
 
     serde::forward_to_deserialize_any! {
