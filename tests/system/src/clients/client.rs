@@ -240,7 +240,9 @@ impl Client {
             && Duration::from_nanos(returned - called) > self.cluster.delete_grace;
         if let Ok(answer) = answer.as_ref()
             && !self.is_owed(&method, answer)
-            && !(may_miss_its_object && answer.status().is_server_error())
+            && !(may_miss_its_object
+                && answer.status().is_server_error()
+                && (self.cluster.excuses_slow_read)())
         {
             let (status, code) = (answer.status().as_u16(), answer.code());
             self.cluster

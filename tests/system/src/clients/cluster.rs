@@ -32,6 +32,8 @@ pub struct Cluster {
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
     /// How long a replaced object stays readable. A read or copy that takes longer may fail.
     pub(super) delete_grace: Duration,
+    /// Asked for each such failure.
+    pub(super) excuses_slow_read: fn() -> bool,
 }
 
 struct Stamps {
@@ -53,6 +55,7 @@ impl Cluster {
             }),
             surprises: Arc::default(),
             delete_grace: Duration::MAX,
+            excuses_slow_read: || true,
         }
     }
 
@@ -71,6 +74,15 @@ impl Cluster {
         Self {
             access,
             ..self.clone()
+        }
+    }
+
+    /// The same, where the caller decides whether each such miss is excused.
+    #[must_use]
+    pub fn judging_slow_reads(self, excuses_slow_read: fn() -> bool) -> Self {
+        Self {
+            excuses_slow_read,
+            ..self
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::admin;
 use super::clock::SimulatedClock;
+use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
 use super::mutation::Mutation;
@@ -182,7 +183,9 @@ impl Cluster {
         let reach: Arc<dyn Reach> = Arc::clone(&self.gateways) as _;
         let environment = self.client_clock.environment(seed);
         let grace = super::settings::coordinator().delete_grace;
-        clients::cluster::Cluster::new(reach, access, environment).with_delete_grace(grace)
+        clients::cluster::Cluster::new(reach, access, environment)
+            .judging_slow_reads(|| Exemption::SlowRead.excuses())
+            .with_delete_grace(grace)
     }
 
     /// A client of a gateway's admin API, with the admin token. It outlives the gateway's restarts.
