@@ -105,7 +105,8 @@ impl Feeds {
         let mut news = publisher.news.subscribe();
         let stored = log.progress(name).await?;
         if stored
-            .get()
+            .record
+            .as_ref()
             .is_some_and(|it| it.since > owner.bucket.reference.generation)
         {
             // The name has been taken again since the bucket was read.
