@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use ringfort_admin_api::verify::{
     UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
 };
-use ringfort_catalog::{Catalog, CatalogError};
+use ringfort_catalog::CatalogError;
 use ringfort_coordinator::ReadError;
 use ringfort_kms::KmsError;
 use ringfort_s3::names::VersionId;
