@@ -88,8 +88,8 @@ impl ObjectHandle<'_> {
         let body = self.plaintext(head, inline.clone(), range.clone(), key.clone());
         let mut body = self.resumable(head, key, range, body);
         Ok(match body.next().await.transpose()? {
-            Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
-            None => Box::pin(stream::empty()),
+            Some(first) => stream::iter([Ok(first)]).chain(body).boxed(),
+            None => stream::empty().boxed(),
         })
     }
 
