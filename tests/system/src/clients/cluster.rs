@@ -1,5 +1,6 @@
 //! What all clients of a cluster share.
 
+use super::pace::Pace;
 use super::reach::{Reach, Stream};
 use parking_lot::Mutex;
 use ringfort_bench::connection::Connect;
@@ -29,6 +30,7 @@ pub struct Cluster {
     access: AccessKey,
     environment: Environment,
     stamps: Arc<Stamps>,
+    pace: Arc<Mutex<Option<Pace>>>,
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
     /// How long a replaced object stays readable. A read or copy that takes longer may fail.
     pub(super) delete_grace: Duration,
@@ -53,6 +55,7 @@ impl Cluster {
                 start: Instant::now(),
                 last: AtomicU64::new(0),
             }),
+            pace: Arc::default(),
             surprises: Arc::default(),
             delete_grace: Duration::MAX,
             excuses_slow_read: || true,
@@ -84,6 +87,26 @@ impl Cluster {
             excuses_slow_read,
             ..self
         }
+    }
+
+    /// From now on the clients keep this pace. `None`: their usual pauses.
+    pub fn set_pace(&self, pace: Option<Pace>) {
+        *self.pace.lock() = pace;
+    }
+
+    /// Whether the pace asks for more operations.
+    #[must_use]
+    pub fn has_operations_left(&self) -> bool {
+        self.pace.lock().is_some_and(|it| !it.is_done())
+    }
+
+    /// Counts an operation, and returns the pause after it.
+    #[must_use]
+    pub fn paced(&self, usual: Duration) -> Duration {
+        self.pace
+            .lock()
+            .as_mut()
+            .map_or(usual, |it| it.pause(usual))
     }
 
     /// How many gateways there are.

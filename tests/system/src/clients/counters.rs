@@ -89,7 +89,7 @@ async fn count(counters: Arc<Counters>, number: u32, stop: watch::Receiver<bool>
             }
             None => Outcome::Unknown,
         };
-        let mut pause = counters.workload.pause;
+        let mut pause = client.cluster().paced(counters.workload.pause);
         if !matches!(outcome, Outcome::Ok | Outcome::No) {
             pause = pause.max(Duration::from_millis(50));
         }

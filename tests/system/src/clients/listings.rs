@@ -63,7 +63,7 @@ impl Lister {
             if outcome == Outcome::Ok {
                 self.list().await;
             }
-            let mut pause = self.workload.pause;
+            let mut pause = self.client.cluster().paced(self.workload.pause);
             if outcome != Outcome::Ok {
                 pause = pause.max(Duration::from_millis(50));
             }

@@ -26,6 +26,7 @@ pub mod document;
 pub mod inventory;
 pub mod listings;
 pub mod options;
+pub mod pace;
 pub mod reach;
 pub mod register;
 pub mod rounds;

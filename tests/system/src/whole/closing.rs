@@ -1,4 +1,4 @@
-//! The checks that end every run: garbage collection has taken nothing that is listed, and takes everything that is deleted.
+//! The checks that end a run: garbage collection has taken nothing that is listed, and takes everything that is deleted.
 //!
 //! All clocks jump ahead together, which ends every retention and makes all garbage old at no cost. The buckets stay: deleting a
 //! bucket removes its rows in another way, which would hide leaks.

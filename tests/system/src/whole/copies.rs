@@ -162,7 +162,8 @@ impl<'a> Mover<'a> {
         while !*stop.borrow() {
             // Faults make many requests fail, which is no broken promise.
             Box::pin(self.act()).await.ok();
-            sleep(Duration::from_millis(self.random.between(1, 600))).await;
+            let pause = Duration::from_millis(self.random.between(1, 600));
+            sleep(self.run.clients.paced(pause)).await;
         }
         self.done
     }

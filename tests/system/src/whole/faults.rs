@@ -86,17 +86,26 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Lets things go wrong until then, and mends everything.
+    /// Lets things go wrong until then, or longer while clients have work left, and mends everything.
     ///
     /// # Errors
     /// Where a node does not start again.
-    pub async fn run(mut self, until: Instant) -> Result<Happened, String> {
+    pub async fn run(
+        mut self,
+        mut until: Instant,
+        has_work_left: impl Fn() -> bool,
+    ) -> Result<Happened, String> {
+        let latest = until + self.settings.lasts;
         let mut next = self.next_at();
         loop {
             let due = self.ends.first_key_value().map(|((at, _), _)| *at);
             let wake = due.map_or(next, |due| due.min(next));
             if wake >= until {
                 sleep_until(until).await;
+                if until < latest && has_work_left() {
+                    until += Duration::from_millis(100);
+                    continue;
+                }
                 break;
             }
             sleep_until(wake).await;

@@ -6,6 +6,9 @@
 
 use super::cluster::Cluster;
 use super::network::{Life, Line, STRANGER};
+use super::part::{Part, Run, Step};
+use super::promise::Promise;
+use super::run::Report;
 use crate::random::{Random, mix};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, KeyUsagePurpose};
 use ringfort_ring::id::{ClusterId, NodeId};
@@ -13,6 +16,7 @@ use ringfort_types::id::Payload;
 use ringfort_wire::authority::{Authority, TOKEN_HALF};
 use ringfort_wire::message::{JoinReply, JoinRequest, Role};
 use ringfort_wire::transport::{Lane, call};
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -55,6 +59,31 @@ pub fn authority(cluster: ClusterId, seed: u64) -> Authority {
     made.expect("key and certificate belong together")
 }
 
+/// Pairs of processes that try to join with one token.
+#[derive(Default)]
+pub(super) struct JoinRaces(Cell<Joins>);
+
+impl Part for JoinRaces {
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let seed = mix(run.cluster.world.seed ^ 6);
+            self.0.set(join_in_pairs(run.cluster, seed, stop).await);
+            Ok(())
+        })
+    }
+
+    fn after_faults<'a>(&'a self, _: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            let joins = self.0.take();
+            report.asked.insert("join".to_owned(), joins.decided);
+            if joins.decided > 0 || !joins.broken.is_empty() {
+                report.check_none(Promise::JoinsOnce, joins.broken);
+            }
+            Ok(())
+        })
+    }
+}
+
 /// Lets pairs of joiners come until `stops` turns true.
 pub async fn join_in_pairs(
     cluster: &Cluster,
@@ -66,8 +95,11 @@ pub async fn join_in_pairs(
     let stranger = NodeId::from_u128(u128::from(STRANGER));
     let line = cluster.world.network.line(stranger, Life::default());
     for number in 1_u64.. {
-        sleep(Duration::from_millis(random.between(100, 3_000))).await;
-        if *stops.borrow() {
+        let pause = Duration::from_millis(random.between(100, 3_000));
+        if tokio::time::timeout(pause, stops.wait_for(|is_over| *is_over))
+            .await
+            .is_ok()
+        {
             break;
         }
         let mut half = [0; TOKEN_HALF];

@@ -33,6 +33,16 @@ impl Limits {
         }
     }
 
+    /// Keeps the number of pages the same for `scale` times the data.
+    pub(super) fn grow(&mut self, scale: u8) {
+        self.rows_per_page = self.rows_per_page.map(|it| it * u32::from(scale));
+        let scale = usize::from(scale);
+        let page = &mut self.coordinator.scan_page;
+        *page = (*page * scale).min(CoordinatorOptions::default().scan_page);
+        self.garbage.chunks_at_once *= scale;
+        self.garbage.tombstones_at_once *= scale;
+    }
+
     pub(super) fn tiny(random: &mut Random) -> Self {
         let usual = Self::usual();
         Self {

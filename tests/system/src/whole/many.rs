@@ -49,6 +49,7 @@ pub fn flags_of(bias: &Bias) -> Vec<String> {
     if !bias.without.is_empty() {
         flags.push(("--without", list(&bias.without)));
     }
+    flags.extend(bias.operations.map(|it| ("--operations", it.to_string())));
     if bias.least_pause_ms > 0 {
         flags.push(("--pause-ms", bias.least_pause_ms.to_string()));
     }
@@ -132,6 +133,17 @@ fn waited_for_a_processor() -> Duration {
     let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten();
     // The longest, so that threads which wait side by side cannot put off the limit for ever.
     Duration::from_nanos(tasks.filter_map(of).max().unwrap_or(0))
+}
+
+/// The CPU time of the seeds that have ended; `None` where the system does not tell.
+#[must_use]
+#[allow(clippy::disallowed_methods, reason = "the kernel's counters")]
+pub fn cpu_time_of_children() -> Option<Duration> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // `cutime` and `cstime`, in hundredths of a second.
+    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(13).take(2);
+    let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(ticks? * 10))
 }
 
 /// A place for the files of nodes, which sync often: in memory where the system has such a place.

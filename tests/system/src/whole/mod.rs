@@ -5,6 +5,7 @@
 //! the same seed gives the same trace, byte by byte.
 //!
 //! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
+//! - [`length`]: how much work it does, and how it ends;
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
 //! - `snapshots`: chains of writes, and an operator who takes snapshots meanwhile;
@@ -20,6 +21,7 @@
 //! - [`node`], [`gateway`]: one process each, started, crashed and started again;
 //! - [`cluster`]: all of them;
 //! - [`workload`]: what clients do; `ballast`: a large object that is there before they begin;
+//! - `versions`: clients that race for versions; `wrong_clocks`: writes after clocks were far off;
 //! - [`feed`]: clients and a consumer of a change feed;
 //! - [`stores`]: the other stores, for tiers, replication and imports;
 //! - [`joins`]: who joins meanwhile;
@@ -28,7 +30,7 @@
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
 //! - [`rest`]: what must hold when nothing goes wrong any more; [`pieces`]: the same for erasure codes;
-//! - `incident`: what some themes do then; `closing`: the checks that end every run;
+//! - `incident`: what some themes do then; `closing`: the checks that end a run;
 //! - [`run`](mod@run): one seed from its begin to its verdict;
 //! - [`many`]: many seeds, each in a process of its own; [`pairs`]: what has met in them; [`shrink`]: what a failing one needs.
 
@@ -51,6 +53,7 @@ pub mod gateway;
 pub mod health;
 mod incident;
 pub mod joins;
+pub mod length;
 pub mod limits;
 mod link;
 pub mod many;
@@ -74,5 +77,7 @@ pub mod tally;
 pub mod theme;
 pub mod trace;
 mod upgrade;
+mod versions;
 mod views;
 pub mod workload;
+mod wrong_clocks;

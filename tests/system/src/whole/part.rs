@@ -1,13 +1,19 @@
 //! How a workload with its checks joins a run. To add one, implement [`Part`] and name it in `Parts::of`.
 
 use super::cluster::Cluster;
+use super::fault::Fault;
 use super::feature::Feature;
 use super::objects::Model;
 use super::run::Report;
 use super::settings::Settings;
+use super::theme::Theme;
+use super::workload::{BesideClients, RegisterClients, workload};
 use crate::clients::cluster::Cluster as Clients;
-use futures_util::future::{LocalBoxFuture, join_all};
+use crate::clients::register::Register;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use ringfort_gateway::config::GatewayConfig;
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// What the parts of a run share.
@@ -41,6 +47,16 @@ pub trait Part {
         nothing()
     }
 
+    /// Checks what must hold as soon as the faults have ended.
+    fn after_faults<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
+        nothing()
+    }
+
+    /// Judges what its clients have seen, even if the cluster has not come to rest.
+    fn judge<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
+        nothing()
+    }
+
     /// Checks a cluster at rest, and adds the features that did some work to the report.
     fn check<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
         nothing()
@@ -71,8 +87,9 @@ pub(super) struct Parts(Vec<Box<dyn Part>>);
 
 impl Parts {
     /// Lets them configure the gateways, which do not run yet.
-    pub(super) fn of(cluster: &Cluster, settings: &Settings) -> Self {
-        let mut parts: Vec<Box<dyn Part>> = Vec::new();
+    pub(super) fn of(run: Run<'_>) -> Self {
+        let (cluster, settings) = (run.cluster, run.settings);
+        let mut parts = Self::of_theme(run);
         if !settings.features.is_empty() {
             // Its check deletes the snapshots, which would keep the others from seeing versions go.
             if settings.has(Feature::Snapshots) {
@@ -85,7 +102,7 @@ impl Parts {
             }
             parts.push(Box::new(super::views::Views));
         }
-        if !parts.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
+        if !settings.features.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
             parts.push(Box::new(super::health::Health::new(
                 settings,
                 cluster.world.seed,
@@ -100,6 +117,31 @@ impl Parts {
             }
         }
         Self(parts)
+    }
+
+    /// The workloads that need no feature.
+    fn of_theme(run: Run<'_>) -> Vec<Box<dyn Part>> {
+        let settings = run.settings;
+        let register = Register::new(run.clients, workload(settings, run.cluster.world.seed));
+        let mut parts: Vec<Box<dyn Part>> = vec![
+            Box::new(RegisterClients(Arc::clone(&register))),
+            Box::<BesideClients>::default(),
+            Box::<super::joins::JoinRaces>::default(),
+        ];
+        if settings.has_versions || settings.contested_keys > 0 {
+            parts.push(Box::<super::versions::VersionRaces>::default());
+        }
+        if settings.has_ballast {
+            parts.push(Box::new(super::ballast::Ballast));
+        }
+        if settings.theme == Theme::Feed {
+            parts.push(Box::<super::feed::FeedClients>::default());
+        }
+        if settings.theme == Theme::Rewrites || settings.faults.contains(&Fault::Recoded) {
+            parts.push(Box::<super::rewrites::Rewriters>::default());
+        }
+        parts.push(Box::new(super::wrong_clocks::WrongClocks(register)));
+        parts
     }
 
     pub(super) async fn prepare(&self, run: Run<'_>) -> Result<(), String> {
@@ -119,7 +161,29 @@ impl Parts {
         stop: &watch::Receiver<bool>,
     ) -> Result<(), String> {
         let working = self.0.iter().map(|part| part.work(run, stop.clone()));
-        join_all(working).await.into_iter().collect()
+        // Unlike a small `join_all`, this polls only the parts that were woken.
+        let outcomes: Vec<_> = working.collect::<FuturesOrdered<_>>().collect().await;
+        outcomes.into_iter().collect()
+    }
+
+    pub(super) async fn after_faults(
+        &self,
+        run: Run<'_>,
+        report: &mut Report,
+    ) -> Result<(), String> {
+        for part in &self.0 {
+            part.after_faults(run, report).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks every part, and returns the first error.
+    pub(super) async fn judge(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        let mut outcome = Ok(());
+        for part in &self.0 {
+            outcome = outcome.and(part.judge(run, report).await);
+        }
+        outcome
     }
 
     pub(super) async fn check(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {

@@ -2,7 +2,8 @@
 //! closing checks find lost and leaked chunks.
 
 use super::cluster::Cluster;
-use super::settings::Settings;
+use super::part::{Part, Run, Step};
+use super::run::Report;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
@@ -14,28 +15,40 @@ use ringfort_rewrite::{RewriteAction, Rewrites, rewrite_version};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const REWRITERS: u64 = 3;
 
-/// Rewrites versions of all buckets until it is stopped, and returns how many.
-pub(super) async fn run(
-    cluster: &Cluster,
-    settings: &Settings,
-    stop: watch::Receiver<bool>,
-) -> u64 {
-    let count = if settings.features.is_empty() {
-        REWRITERS
-    } else {
-        1
-    };
-    let rewriters = (0..count).map(|number| rewrite(cluster, number, "", 100, &stop));
-    join_all(rewriters).await.into_iter().sum()
+/// Rewrites versions of all buckets, and counts them.
+#[derive(Default)]
+pub(super) struct Rewriters(Cell<u64>);
+
+impl Part for Rewriters {
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let count = if run.settings.features.is_empty() {
+                REWRITERS
+            } else {
+                1
+            };
+            let rewriters = (0..count).map(|number| rewrite(run.cluster, number, "", 100, &stop));
+            self.0.set(join_all(rewriters).await.into_iter().sum());
+            Ok(())
+        })
+    }
+
+    fn after_faults<'a>(&'a self, _: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            report.asked.insert("rewrite".to_owned(), self.0.get());
+            Ok(())
+        })
+    }
 }
 
-/// The same for one bucket, at a slower pace.
+/// Rewrites versions of one bucket, at a slower pace.
 pub(super) async fn run_in(cluster: &Cluster, bucket: &str, stop: &watch::Receiver<bool>) -> u64 {
     rewrite(cluster, REWRITERS, bucket, 600, stop).await
 }

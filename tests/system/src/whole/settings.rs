@@ -4,6 +4,7 @@ use super::exemption::Exemption;
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
 use super::health;
+use super::length::{Ending, draw_length};
 use super::limits::Limits;
 use super::mutation::Mutation;
 use super::theme::Theme;
@@ -71,6 +72,8 @@ pub struct Bias {
     pub features: Option<Features>,
     /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
     pub least_pause_ms: u64,
+    /// Replaces the number of operations that the seed draws.
+    pub operations: Option<u32>,
     /// The feature level at the start, unless the theme or a feature needs more.
     pub level: Option<Level>,
     /// The exemptions that are turned off.
@@ -78,6 +81,11 @@ pub struct Bias {
 }
 
 impl Bias {
+    /// Whether the run looks for something in particular.
+    pub(super) fn is_narrowed(&self) -> bool {
+        self.lie.is_some() || self.theme.is_some() || !self.faults.is_empty()
+    }
+
     /// The theme with which a seed runs.
     #[must_use]
     pub fn theme_of(&self, seed: u64) -> Theme {
@@ -90,10 +98,9 @@ impl Bias {
     /// The features that a seed is asked to run with. [`Settings::of`] leaves out those that it excludes.
     #[must_use]
     pub fn features_of(&self, seed: u64) -> Features {
-        let is_narrowed = self.lie.is_some() || self.theme.is_some() || !self.faults.is_empty();
         match &self.features {
             Some(features) => features.clone(),
-            None if is_narrowed => Features::new(),
+            None if self.is_narrowed() => Features::new(),
             None => feature::draw(seed),
         }
     }
@@ -144,7 +151,11 @@ pub struct Settings {
     pub has_ballast: bool,
     /// The free space below which a disk is full.
     pub reserve_bytes: u64,
-    /// How long clients work.
+    /// Clients hurry until they have performed about this many operations.
+    pub operations: u32,
+    /// What follows the checks.
+    pub ending: Ending,
+    /// How long clients work. If operations are left then, they go on for up to as long again.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
     pub faults: Vec<Fault>,
@@ -187,6 +198,8 @@ impl Settings {
             has_tiny_segments: false,
             has_ballast: false,
             reserve_bytes: 256 << 10,
+            operations: 0,
+            ending: Ending::Both,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,
@@ -205,6 +218,7 @@ impl Settings {
         if !settings.features.is_empty() {
             settings.fit_features(seed, bias);
         }
+        draw_length(&mut settings, seed, bias);
         if let Some(only) = &bias.only_faults {
             settings.faults.retain(|fault| only.contains(fault));
         }
@@ -377,8 +391,8 @@ impl Settings {
         let usual = EngineOptions {
             segment_bytes: 128 << 10,
             commit_bytes: 64 << 10,
-            checkpoint_bytes: 256 << 10,
-            checkpoint_rows: 150,
+            checkpoint_bytes: u64::from(self.scale()) * (256 << 10),
+            checkpoint_rows: usize::from(self.scale()) * 150,
             reserve_bytes: self.reserve_bytes,
             index_cache_bytes: 256 << 10,
             is_driven_by_caller: true,

@@ -2,6 +2,8 @@
 
 use parking_lot::Mutex;
 use ringfort_protocol_tests::fingerprint::Fingerprint;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,6 +20,21 @@ pub struct Trace {
 struct SoFar {
     fingerprint: Fingerprint,
     events: u64,
+    /// The present phase, and what the run had cost when it began.
+    phase: Option<(String, Cost)>,
+    ended: Phases,
+}
+
+/// What each phase of a run has cost.
+pub type Phases = BTreeMap<String, Cost>;
+
+/// Events and simulated time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cost {
+    /// The events of all clusters.
+    pub events: u64,
+    /// Milliseconds by the run's clock.
+    pub ms: u64,
 }
 
 impl Trace {
@@ -28,6 +45,15 @@ impl Trace {
             start: Instant::now(),
             is_shown,
             so_far: Arc::default(),
+        }
+    }
+
+    /// The trace of a second cluster. Its events count, but are not shown.
+    #[must_use]
+    pub fn hidden(&self) -> Self {
+        Self {
+            is_shown: false,
+            ..self.clone()
         }
     }
 
@@ -46,6 +72,26 @@ impl Trace {
     /// Marks where a phase of the run begins.
     pub fn begin(&self, phase: &str) {
         self.note("phase", &[], || phase.to_owned());
+        let so_far = self.end_phase();
+        self.so_far.lock().phase = Some((phase.to_owned(), so_far));
+    }
+
+    /// Ends the last phase, and returns them all.
+    #[must_use]
+    pub fn finish(&self) -> Phases {
+        self.end_phase();
+        std::mem::take(&mut self.so_far.lock().ended)
+    }
+
+    fn end_phase(&self) -> Cost {
+        let mut so_far = self.so_far.lock();
+        let (events, ms) = (so_far.events, self.elapsed_ms());
+        if let Some((phase, before)) = so_far.phase.take() {
+            let cost = so_far.ended.entry(phase).or_default();
+            cost.events += events - before.events;
+            cost.ms += ms - before.ms;
+        }
+        Cost { events, ms }
     }
 
     /// Something happened: `of` is all that tells it from other such events. `tell` is asked only where the trace is shown.

@@ -2,21 +2,25 @@
 //! themselves.
 
 use super::fault::Fault;
+use super::part::{Part, Run, Step};
+use super::promise::Promise;
+use super::run::{Report, STEPS_MAX};
 use super::settings::{CLASS, Settings};
-use super::theme::Theme;
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::create_bucket;
-use crate::clients::cluster::Cluster;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
-use crate::clients::versioned::contest::{Contest, build_history};
-use crate::clients::versioned::{self, Versioned};
 use crate::random::{Random, mix};
-use crate::recorded::Report;
+use crate::recorded;
 use crate::recorded::line::{Kind, Line};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// How long it may take to read every key once all is well again.
+const READ_WITHIN: Duration = Duration::from_secs(100);
 
 /// How often each kind of operation was asked.
 pub type Asked = BTreeMap<String, u64>;
@@ -59,20 +63,63 @@ pub(super) fn draw_mix(random: &mut Random) -> Mix {
     random.pick(&[ordinary, ordinary, uploads, copies, conditions, listings])
 }
 
-/// The register workload, on a bucket that is there.
-///
-/// # Errors
-/// No gateway would make the bucket, for a minute.
-pub(super) async fn register(
-    clients: &Cluster,
-    settings: &Settings,
-    seed: u64,
-) -> Result<Arc<Register>, String> {
-    create_bucket(clients, "register").await?;
-    if settings.has_versions || settings.contested_keys > 0 {
-        versioned::prepare(clients).await?;
+/// The register workload.
+pub(super) struct RegisterClients(pub(super) Arc<Register>);
+
+impl Part for RegisterClients {
+    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
+        Box::pin(async move { create_bucket(run.clients, "register").await })
     }
-    Ok(Register::new(clients, workload(settings, seed)))
+
+    fn work<'a>(&'a self, _: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            self.0.run(stop).await;
+            Ok(())
+        })
+    }
+
+    fn judge<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            let all_read = timeout(READ_WITHIN, self.0.read_all()).await;
+            let (lines, trace) = (self.0.take_lines(), &run.cluster.world.trace);
+            for line in &lines {
+                report.count_asked(kind_of(line), 1);
+                let told = line.describe();
+                trace.note("line", &[told.as_bytes()], || told.clone());
+            }
+            report.take_in(Promise::Linearizable, recorded::check(&lines, STEPS_MAX));
+            all_read.unwrap_or_else(|_| Err("not every key can be read".to_owned()))
+        })
+    }
+}
+
+/// The workloads that judge themselves, each with what it has found.
+#[derive(Default)]
+pub(super) struct BesideClients(Cell<Vec<(&'static str, recorded::Report)>>);
+
+impl Part for BesideClients {
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let few = Workload {
+                clients: 2,
+                keys: run.settings.keys + 1,
+                ..workload(run.settings, run.cluster.world.seed ^ 4)
+            };
+            self.0
+                .set(beside::run(run.clients, &run.settings.beside, &few, stop).await?);
+            Ok(())
+        })
+    }
+
+    fn after_faults<'a>(&'a self, _: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            for (name, judged) in self.0.take() {
+                report.count_asked(name, judged.operations);
+                report.take_in(Promise::Linearizable, judged);
+            }
+            Ok(())
+        })
+    }
 }
 
 pub(super) fn workload(settings: &Settings, seed: u64) -> Workload {
@@ -93,65 +140,8 @@ pub(super) fn workload(settings: &Settings, seed: u64) -> Workload {
     }
 }
 
-/// Runs the others of a seed until they are stopped, each with what it found.
-///
-/// # Errors
-/// At the end, a counter could not be read for a minute.
-pub(super) async fn beside(
-    clients: &Cluster,
-    settings: &Settings,
-    seed: u64,
-    stop: watch::Receiver<bool>,
-) -> Result<Vec<(&'static str, Report)>, String> {
-    let few = Workload {
-        clients: 2,
-        keys: settings.keys + 1,
-        ..workload(settings, seed ^ 4)
-    };
-    beside::run(clients, &settings.beside, &few, stop).await
-}
-
-/// Runs the workloads on versions until they are stopped, if the seed has them.
-pub(super) async fn versions(
-    clients: &Cluster,
-    settings: &Settings,
-    seed: u64,
-    stop: watch::Receiver<bool>,
-) -> Option<Versioned> {
-    if !settings.has_versions {
-        return None;
-    }
-    let workload = Workload {
-        pause: Duration::from_millis(settings.versions_pause_ms),
-        ..workload(settings, seed ^ 7)
-    };
-    let history = async {
-        if settings.theme == Theme::Clocks {
-            build_history(clients, &workload, stop.clone()).await;
-        }
-    };
-    Some(tokio::join!(Versioned::run(clients, &workload, stop.clone()), history).0)
-}
-
-/// Runs the seed's contests for older versions until they are stopped.
-pub(super) async fn contests(
-    clients: &Cluster,
-    settings: &Settings,
-    seed: u64,
-    stop: watch::Receiver<bool>,
-) -> Vec<Contest> {
-    let contests = (0..settings.contested_keys).map(|key| {
-        let workload = Workload {
-            pause: Duration::from_millis(2 * settings.versions_pause_ms),
-            ..workload(settings, mix(seed) ^ key)
-        };
-        Contest::new(clients, &workload).run(stop.clone())
-    });
-    futures_util::future::join_all(contests).await
-}
-
 /// What a line of a history is, for people.
-pub(super) fn kind_of(line: &Line) -> &'static str {
+fn kind_of(line: &Line) -> &'static str {
     let is_copy = line.value.as_ref().is_some_and(|id| id.ends_with("-copy"));
     match line.kind {
         Kind::Get => "get",

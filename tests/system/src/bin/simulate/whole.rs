@@ -7,7 +7,9 @@ use ringfort_tests::whole::exemption::{Exemption, Ground};
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::faults::Happened;
 use ringfort_tests::whole::feature::Feature;
-use ringfort_tests::whole::many::{CHILD, NONE, child, flags_of, kept, run_seed};
+use ringfort_tests::whole::many::{
+    CHILD, NONE, child, cpu_time_of_children, flags_of, kept, run_seed,
+};
 use ringfort_tests::whole::mutation::Mutation;
 use ringfort_tests::whole::pairs::PairCoverage;
 use ringfort_tests::whole::promise::Promise;
@@ -15,6 +17,7 @@ use ringfort_tests::whole::run::Report;
 use ringfort_tests::whole::settings::{Bias, Settings};
 use ringfort_tests::whole::shrink::shrink;
 use ringfort_tests::whole::theme::Theme;
+use ringfort_tests::whole::trace::Phases;
 use ringfort_tests::whole::workload::Asked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -37,6 +40,7 @@ simulate --whole [FLAGS]
   --level N            start at this feature level, unless the theme or a feature needs more
   --no-exemptions      fail on the product's known faults too
   --without A,B        turn these exemptions off
+  --operations N       replace the number of operations that seeds draw; with 0, clients never hurry
   --pause-ms N         make clients pause at least this long, which saves CPU time
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
 With --fault, --theme or --mutation, seeds have only the features that --features names.
@@ -71,6 +75,11 @@ struct Sums {
     twice: u64,
     events: u64,
     operations: u64,
+    /// Those of the second runs.
+    operations_repeated: u64,
+    /// Of all runs, but those that shrink a seed.
+    cpu_time: Option<Duration>,
+    phases: Phases,
     acknowledged: u64,
     unknown: u64,
     messages: u64,
@@ -144,6 +153,9 @@ fn parse(words: &[String]) -> Result<Wish, String> {
             "--shrink" => many.shrunk_max = number(value()?)?,
             "--features" => bias.features = Some(parse_list(value()?, Feature::parse)?),
             "--only-faults" => bias.only_faults = Some(parse_list(value()?, Fault::parse)?),
+            "--operations" => {
+                bias.operations = Some(u32::try_from(number(value()?)?).unwrap_or(u32::MAX))
+            }
             "--pause-ms" => bias.least_pause_ms = number(value()?)?,
             "--level" => bias.level = Some(parse_level(value()?)?),
             "--without" => bias.without.extend(parse_list(value()?, Exemption::parse)?),
@@ -254,6 +266,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     });
     let mut all = all.into_inner();
     let seconds = began.elapsed().as_secs_f64();
+    all.cpu_time = cpu_time_of_children();
     all.broken.sort();
     print_failures(&binary, arguments, &all);
     println!(
@@ -295,6 +308,14 @@ fn print_totals(arguments: &Arguments, all: &Sums) {
         all.events,
         all.lasted_ms / 1_000,
     );
+    if let Some(seconds) = all.cpu_time.map(|it| it.as_secs_f64()) {
+        let rate = super::count(all.operations + all.operations_repeated) / seconds;
+        println!("{seconds:.1} CPU s, {rate:.1} operations per CPU second");
+    }
+    println!("{:<12} {:>12} {:>10}", "phase", "events", "seconds");
+    for (phase, cost) in &all.phases {
+        println!("{phase:<12} {:>12} {:>10}", cost.events, cost.ms / 1_000);
+    }
     println!("operations by kind: {:?}", all.asked);
     println!("number of seeds with each theme: {:?}", all.themes);
     println!("number of seeds with each fault: {:?}", all.faults);
@@ -409,6 +430,12 @@ impl Sums {
         self.pairs.add(report);
         self.events += report.events;
         self.operations += report.operations;
+        self.operations_repeated += report.operations * u64::from(is_twice);
+        for (phase, cost) in &report.phases {
+            let sum = self.phases.entry(phase.clone()).or_default();
+            sum.events += cost.events;
+            sum.ms += cost.ms;
+        }
         self.acknowledged += report.acknowledged;
         self.unknown += report.unknown;
         self.messages += report.messages.0;

@@ -44,7 +44,7 @@ impl OneClient {
     pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         while self.operations < self.register.workload.operations && !is_stopped(&stop) {
             let outcome = self.step().await;
-            let mut pause = self.register.workload.pause;
+            let mut pause = self.register.cluster.paced(self.register.workload.pause);
             if !matches!(outcome, Outcome::Ok | Outcome::No) {
                 pause = pause.max(Duration::from_millis(50));
             }

@@ -57,7 +57,8 @@ impl Requests {
     /// Waits for the workload's pause times `factor`, on average.
     pub(super) async fn pause(&mut self, factor: u32) {
         let halves = self.random.pick(&[0, 1, 2, 5]);
-        tokio::time::sleep(self.pause * factor * halves / 2).await;
+        let pause = self.client.cluster().paced(self.pause);
+        tokio::time::sleep(pause * factor * halves / 2).await;
     }
 
     /// A body of one of the workload's sizes. Different names give different bodies.

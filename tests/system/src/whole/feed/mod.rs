@@ -6,6 +6,7 @@ mod sink;
 pub use sink::Sink;
 
 use super::cluster::Cluster;
+use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
 use crate::clients::client::{Client, Conditional, Request, create_bucket};
@@ -23,6 +24,7 @@ use ringfort_gateway::Gateway;
 use ringfort_s3::names::BucketName;
 use ringfort_types::event::EventKind;
 use ringfort_wire::environment::WallClock as _;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,8 +38,38 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Longer than the longest backoff, a lease and an outbox scan.
 const DELIVERED_WITHIN_S: u64 = 60;
 
+/// The clients and the consumer of the theme `Feed`.
+#[derive(Default)]
+pub(super) struct FeedClients(Cell<Option<FeedRun>>);
+
+impl Part for FeedClients {
+    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
+        Box::pin(async move {
+            let feed = Box::pin(FeedRun::prepare(run.cluster, run.clients, run.settings)).await?;
+            self.0.set(Some(feed));
+            Ok(())
+        })
+    }
+
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let mut feed = self.0.take().ok_or("the feed is not prepared")?;
+            Box::pin(feed.run(run.cluster, run.clients, stop)).await;
+            self.0.set(Some(feed));
+            Ok(())
+        })
+    }
+
+    fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            let feed = self.0.take().ok_or("the feed is not prepared")?;
+            Box::pin(feed.finish(run.cluster, run.clients, report)).await
+        })
+    }
+}
+
 /// The workload of one run.
-pub(super) struct FeedRun {
+struct FeedRun {
     sink: Arc<Sink>,
     is_versioned: bool,
     /// The longest pauses of the writers, in milliseconds.
@@ -48,7 +80,7 @@ pub(super) struct FeedRun {
 
 impl FeedRun {
     /// Creates the bucket. The other workloads' buckets get feeds too, which their checkers must not notice.
-    pub(super) async fn prepare(
+    async fn prepare(
         cluster: &Cluster,
         clients: &Clients,
         settings: &Settings,
@@ -99,12 +131,7 @@ impl FeedRun {
     }
 
     /// Runs until it is stopped.
-    pub(super) async fn run(
-        &mut self,
-        cluster: &Cluster,
-        clients: &Clients,
-        stop: watch::Receiver<bool>,
-    ) {
+    async fn run(&mut self, cluster: &Cluster, clients: &Clients, stop: watch::Receiver<bool>) {
         let writers =
             join_all((0..WRITERS).map(|number| self.write(cluster, clients, number, &stop)));
         let sampling = async {
@@ -121,7 +148,7 @@ impl FeedRun {
     }
 
     /// Waits for the consumer, and judges what it got. The cluster must be at rest.
-    pub(super) async fn finish(
+    async fn finish(
         mut self,
         cluster: &Cluster,
         clients: &Clients,

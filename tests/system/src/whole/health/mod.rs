@@ -20,6 +20,7 @@ pub use census::VersionName;
 pub use checker::Checker;
 
 use super::fault::Fault;
+use super::length::Ending;
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
@@ -98,6 +99,9 @@ impl Health {
     }
 
     async fn test(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        if run.settings.ending == Ending::Closing {
+            return Ok(());
+        }
         let is_damaged = report.faults.keys().any(|fault| fault.destroys());
         let mut stage = Stage::new(run, self, is_damaged);
         census::inventory(run)

@@ -113,7 +113,8 @@ impl<'a> Writer<'a> {
             drop(working);
             operations += 1;
             let pause_ms = self.random.pick(&PAUSES_MS);
-            sleep(Duration::from_millis(self.random.between(1, pause_ms + 1))).await;
+            let pause = Duration::from_millis(self.random.between(1, pause_ms + 1));
+            sleep(self.run.clients.paced(pause)).await;
         }
         (self.sent, operations)
     }

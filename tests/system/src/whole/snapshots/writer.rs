@@ -65,7 +65,8 @@ impl Writer {
             }
             drop(working);
             let pause_ms = self.random.pick(&[1, 30, 300]);
-            sleep(Duration::from_millis(self.random.between(0, pause_ms))).await;
+            let pause = Duration::from_millis(self.random.between(0, pause_ms));
+            sleep(run.clients.paced(pause)).await;
         }
         self.chain
     }

@@ -9,7 +9,6 @@ use crate::whole::limits::Limits;
 use crate::whole::node::{MachineImage, World};
 use crate::whole::objects::PART_BYTES_MIN;
 use crate::whole::settings::Settings;
-use crate::whole::trace::Trace;
 use parking_lot::Mutex;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_storage_node::repair::{GarbagePace, SweepPace};
@@ -77,7 +76,7 @@ impl Site {
         let name = format!("{}-{builds}", self.name);
         let seed = (name.bytes()).fold(self.world.seed, |seed, it| mix(seed ^ u64::from(it)));
         let folder = self.world.folder.join(name);
-        let cluster = Cluster::new(seed, &settings, &folder, &Trace::new(false), None);
+        let cluster = Cluster::new(seed, &settings, &folder, &self.world.trace.hidden(), None);
         // Its clocks begin where those of the first cluster began.
         cluster
             .set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0) + self.error_ms);

@@ -51,7 +51,7 @@ async fn run(store: &Store, settings: &Settings, seed: u64) {
     let clients = (0..3).map(|number| client(store, Random::new(mix(seed) ^ number), end));
     let (kept, faults, ()) = tokio::join!(
         join_all(clients),
-        Faults::new(&store.cluster, settings, seed).run(end),
+        Faults::new(&store.cluster, settings, seed).run(end, || false),
         operator(store, Random::new(seed), end),
     );
     faults.unwrap();

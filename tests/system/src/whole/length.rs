@@ -1,0 +1,56 @@
+//! How much work a seed does, and how it ends. A simulated second costs as much as dozens of operations, so most seeds pack many
+//! operations into few seconds, and wait for only one ending.
+
+use super::settings::{Bias, Settings};
+use crate::random::{Random, mix};
+use std::time::Duration;
+
+/// Sets these draws apart from the others of a seed.
+const LENGTHS: u64 = 0x6c65_6e67;
+const OPERATIONS: [u32; 4] = [500, 1_000, 2_000, 3_000];
+/// More operations take more time, and so meet more faults.
+const TIME_PER_OPERATION: Duration = Duration::from_millis(4);
+/// The sizes of pages and checkpoints are meant for about this many operations, and grow with more.
+const USUAL_OPERATIONS: u32 = 250;
+
+/// What follows the checks of the workloads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The health report must turn green, and then tell of a staged fault.
+    Health,
+    /// Everything is deleted, and must leave the disks.
+    Closing,
+    /// One after the other.
+    Both,
+}
+
+/// One seed in ten has slow clients, the shortest periods and both endings, so that timers fire between any two operations. So does
+/// every seed that looks for something in particular.
+pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
+    let mut random = Random::new(mix(seed ^ LENGTHS));
+    let is_slow = random.chance(100) || bias.is_narrowed();
+    let (drawn, tests_health) = (random.pick(&OPERATIONS), random.chance(500));
+    // Tiny segments make each write several times as dear.
+    settings.has_tiny_segments &= is_slow || settings.features.is_empty() || random.chance(300);
+    let is_short = is_slow || settings.has_tiny_segments;
+    settings.operations = bias.operations.unwrap_or(if is_short { 0 } else { drawn });
+    settings.lasts = settings.lasts.max(TIME_PER_OPERATION * settings.operations);
+    settings.limits.grow(settings.scale());
+    settings.ending = if is_slow {
+        Ending::Both
+    } else if tests_health && !settings.features.is_empty() {
+        Ending::Health
+    } else {
+        settings.faults.retain(|it| !it.is_staged());
+        Ending::Closing
+    };
+}
+
+impl Settings {
+    /// How many times as much data as usual the clients write.
+    pub(super) fn scale(&self) -> u8 {
+        u8::try_from(self.operations / USUAL_OPERATIONS)
+            .unwrap_or(u8::MAX)
+            .max(1)
+    }
+}
