@@ -16,7 +16,7 @@ use ringfort_objects::System;
 use ringfort_objects::swap::SWAP_COST_BYTES;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
