@@ -8,6 +8,7 @@ mod downloads;
 mod feed;
 mod fragments;
 mod histories;
+mod idle;
 mod imports;
 mod keyring;
 mod leases;
