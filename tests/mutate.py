@@ -310,6 +310,8 @@ def main(words):
     tables = sorted((ROOT / "tests" / "mutations").glob("*.toml"))
     mutations = [one for table in tables for one in tomllib.loads(table.read_text())["mutation"]]
     texts, wrong = edit(mutations)
+    guarded = {promise for one in mutations for promise in promises_of(one)}
+    wrong += [f"no mutation breaks the promise {promise}" for promise in promises() if promise not in guarded]
     if wrong:
         sys.exit("\n".join(wrong))
     if words == ["--check"]:
