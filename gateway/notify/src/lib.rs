@@ -18,7 +18,6 @@ use deliver::Progress;
 use ringfort_catalog::{Catalog, ClientCache, DefinitionError};
 use ringfort_s3::time::iso8601;
 use ringfort_targets::Message;
-use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +57,6 @@ impl Notifier {
     }
 
     /// Sends an `s3:TestEvent`, and waits for the acknowledgement.
-    #[boxed]
     pub async fn send_test(
         &self,
         to: &TargetClient,
