@@ -2,14 +2,12 @@
 
 import json
 import subprocess
-import threading
-from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 from harness.clients import s3_client
 from harness.cluster import Cluster, Keys
 from harness.made import made_bytes
+from harness.relay import Relay
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -99,7 +97,10 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     bent[len(bent) // 2] ^= 1
     other = old.folder / "bent"
     other.write_bytes(bent)
-    for args in (["show", other], ["restore", other, "--buckets-and-keys", "--admin-endpoint", f"http://{new.node_admin[0]}", "--admin-token", new.admin_token]):
+    for args in (
+        ["show", other],
+        ["restore", other, "--buckets-and-keys", "--admin-endpoint", f"http://{new.node_admin[0]}", "--admin-token", new.admin_token],
+    ):
         refused = command(new, *args)
         assert refused.returncode == 1 and "damaged" in refused.stderr, refused
     assert new.admin("bucket", "list")["buckets"] == []
@@ -125,7 +126,10 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     writer.put_object(Bucket="first-bucket", Key="k", Body=b"new")
     reader = s3_client(new.endpoints[0], Keys(made["access_key"], made["secret_key"]))
     assert reader.get_object(Bucket="first-bucket", Key="k")["Body"].read() == b"new"
-    for forbidden in (lambda: reader.put_object(Bucket="first-bucket", Key="k", Body=b""), lambda: reader.list_objects_v2(Bucket="second-bucket")):
+    for forbidden in (
+        lambda: reader.put_object(Bucket="first-bucket", Key="k", Body=b""),
+        lambda: reader.list_objects_v2(Bucket="second-bucket"),
+    ):
         with pytest.raises(reader.exceptions.ClientError):
             forbidden()
 
@@ -137,28 +141,16 @@ def test_a_backup_outlives_a_bucket_that_is_deleted_meanwhile(two_clusters, tmp_
         s3.create_bucket(Bucket=name)
     s3.put_object(Bucket="stays", Key="k", Body=b"x")
 
-    class Proxy(BaseHTTPRequestHandler):
+    class DeletingRelay(Relay):
         """Deletes the bucket just before its objects are read."""
 
-        def do_GET(self):
-            if self.path.endswith("/goes"):
+        def observe(self, source: object, data: bytes) -> None:
+            if b"/goes HTTP/" in data:
                 s3.delete_bucket(Bucket="goes")
-            admin = HTTPConnection(cluster.node_admin[0])
-            admin.request(self.command, self.path, self.rfile.read(int(self.headers.get("content-length", 0))), dict(self.headers))
-            answer = admin.getresponse()
-            self.send_response_only(answer.status)
-            self.end_headers()
-            self.wfile.write(answer.read())
-            admin.close()
 
-        def do_POST(self):
-            self.do_GET()
-
-    with HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
-        threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        through = ["--admin-endpoint", f"http://127.0.0.1:{proxy.server_port}", "--admin-token", cluster.admin_token]
+    with DeletingRelay(cluster.node_admin[0]) as relay:
+        through = ["--admin-endpoint", f"http://{relay.address}", "--admin-token", cluster.admin_token]
         done = command(cluster, "metadata", "--output", tmp_path / "backup", "--json", *through)
-        proxy.shutdown()
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["objects"] == 1
     assert "goes" not in [it["Name"] for it in s3.list_buckets()["Buckets"]]

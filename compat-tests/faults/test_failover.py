@@ -14,7 +14,7 @@ from harness.clients import error_of, s3_client
 from harness.cluster import Keys
 from harness.imports import histories, in_parallel, running_target, unequal, version_differences
 from harness.process import wait_until
-from harness.sites import add_remote, line_to
+from harness.sites import Line, add_remote
 
 BUCKETS = ("photos", "logs")
 REFUSED = (409, "InvalidBucketState")
@@ -110,8 +110,8 @@ def test_two_sites_switch_and_lose_only_what_they_report(tmp_path, set_up):
     with (
         running_target(tmp_path / "first", more=("--nodes", "3")) as first,
         running_target(tmp_path / "second", more=("--nodes", "3")) as second,
-        line_to(second.endpoint) as to_second,
-        line_to(first.endpoint) as to_first,
+        Line(second.endpoint) as to_second,
+        Line(first.endpoint) as to_first,
     ):
         stores = (first, second)
         made = first.ringfort("key", "create")

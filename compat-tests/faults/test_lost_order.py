@@ -1,16 +1,13 @@
 """A node forgets an ordered repair or scrub when it restarts. The command must not wait for it for ever."""
 
-import contextlib
-import http.client
-import http.server
 import os
 import subprocess
-import threading
 
 import pytest
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster
 from harness.process import wait_until
+from harness.relay import Relay
 
 
 @pytest.fixture(scope="module")
@@ -28,42 +25,26 @@ def filled_cluster():
         cluster.stop()
 
 
-@contextlib.contextmanager
-def restart_after_the_order(cluster):
-    """A proxy for the gateway's admin port. It restarts the node before it passes on the reply to a POST."""
+class RestartingRelay(Relay):
+    """Stands before the gateway's admin port. It restarts the node before it passes on the reply to a POST."""
 
-    class Proxy(http.server.BaseHTTPRequestHandler):
-        def forward(self):
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
-            with contextlib.closing(http.client.HTTPConnection(cluster.gateway_admin[0])) as admin:
-                admin.request(self.command, self.path, body, dict(self.headers))
-                reply = admin.getresponse()
-                content = reply.read()
-            if self.command == "POST":
-                cluster.nodes[0].kill()
-                cluster.restart(cluster.nodes[0])
-            self.send_response(reply.status)
-            self.end_headers()
-            self.wfile.write(content)
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster.gateway_admin[0])
+        self.cluster, self.has_order = cluster, False
 
-        do_GET = do_POST = forward
-
-        def log_message(self, *_):
-            pass
-
-    with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
+    def observe(self, source: object, data: bytes) -> None:
+        self.has_order |= data.startswith(b"POST ")
+        if self.has_order and data.startswith(b"HTTP/"):
+            self.has_order = False
+            self.cluster.nodes[0].kill()
+            self.cluster.restart(self.cluster.nodes[0])
 
 
 @pytest.mark.parametrize("command", ["repair", "scrub --wait --rate-mib 1", "verify --wait --rate-mib 1"])
 def test_the_command_names_a_node_that_restarted(filled_cluster, command):
     cluster = filled_cluster
     wait_until(cluster.is_whole, "the node's disk", 60)
-    with restart_after_the_order(cluster) as endpoint:
-        argv = [cluster.binary, *command.split(), "--admin-endpoint", endpoint, "--admin-token", cluster.admin_token]
+    with RestartingRelay(cluster) as relay:
+        argv = [cluster.binary, *command.split(), "--admin-endpoint", f"http://{relay.address}", "--admin-token", cluster.admin_token]
         done = subprocess.run(argv, capture_output=True, text=True)
     assert done.returncode == 1 and "node n1 restarted" in done.stderr, done

@@ -13,7 +13,7 @@ from harness.clients import error_of
 from harness.import_data import AWKWARD_KEYS, PATH_LIKE_KEYS, numbered_key
 from harness.imports import describe, histories, in_parallel, running_target, unequal, version_differences
 from harness.process import wait_until
-from harness.sites import add_remote, line_to
+from harness.sites import Line, add_remote
 
 # MinIO has its own dates, checksums and storage classes.
 NOT_AT_MINIO = [
@@ -138,7 +138,7 @@ def test_a_cut_line_a_lost_cluster_and_the_way_back(first, second, tmp_path):
     s3 = first.s3()
     import_data.fill_versions(s3, "photos", AWKWARD_KEYS + [numbered_key(it) for it in range(20)])
     import_data.fill_locked(s3, "locked")
-    with peers.minio(tmp_path / "minio") as minio, line_to(second.endpoint) as to_second, line_to(minio.address) as to_minio:
+    with peers.minio(tmp_path / "minio") as minio, Line(second.endpoint) as to_second, Line(minio.address) as to_minio:
         copies = {"second": second.s3(), "minio": minio.client()}
         add_remote(first, "second", to_second.address, second.keys())
         add_remote(first, "minio", to_minio.address, minio)

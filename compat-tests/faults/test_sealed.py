@@ -4,10 +4,8 @@ import contextlib
 import json
 import os
 import socket
-import socketserver
 import subprocess
 import sys
-import threading
 from pathlib import Path
 
 import pytest
@@ -15,6 +13,7 @@ from botocore.exceptions import ClientError
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster
 from harness.process import wait_until
+from harness.relay import Relay
 from harness.segments import Disk
 
 BUCKET = "sealed"
@@ -31,30 +30,32 @@ DAMAGE = {
 pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own")
 
 
-class Relay(socketserver.BaseRequestHandler):
-    """Stands before a node. Records the traffic, and applies the server's `pending` changes to the next sealed payloads."""
+class DamagingRelay(Relay):
+    """Stands before a node. Records the traffic, and applies the `pending` changes to the next sealed payloads."""
 
-    def handle(self):
-        with contextlib.suppress(OSError), socket.create_connection(self.server.node_address()) as node:
-            threading.Thread(target=self.forward, args=(node, self.request), daemon=True).start()
-            self.forward(self.request, node)
+    def __init__(self) -> None:
+        super().__init__("")
+        self.pending, self.payloads, self.heard = [], [], bytearray()
 
-    def forward(self, source, sink):
-        with contextlib.suppress(OSError), source.makefile("rb") as stream:
+    def finish_request(self, *args: object) -> None:
+        # The node chooses its port after it has been told the relay's.
+        self.upstream = json.loads(self.node_settings.read_text())["listen"]
+        super().finish_request(*args)
+
+    def forward(self, source: socket.socket, sink: socket.socket) -> None:
+        with source.makefile("rb") as stream:
             while first := stream.read(1):
                 if first == b"\xff":
                     rest = stream.read(STORED_SIZE)
-                    self.server.payloads.append(rest)
-                    rest = self.server.pending.pop()(rest) if self.server.pending else rest
+                    self.payloads.append(rest)
+                    rest = self.pending.pop()(rest) if self.pending else rest
                 else:
                     rest = stream.read(4)
                     rest += stream.read(int.from_bytes(rest[2:], "big"))
-                self.server.heard.extend(rest)
+                self.heard.extend(rest)
                 sink.sendall(first + rest)
                 if first == b"\xff" and len(rest) < STORED_SIZE:
                     break
-        with contextlib.suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
 
 
 @contextlib.contextmanager
@@ -161,15 +162,10 @@ def test_damage_on_disk_is_never_served_and_a_read_has_it_repaired(three):
 
 
 def test_damage_in_transit_is_neither_acknowledged_nor_served():
-    relay = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay)
-    relay.daemon_threads, relay.pending, relay.payloads, relay.heard = True, [], [], bytearray()
-    settings = {**FEW_PARTITIONS, "RINGFORT_ADVERTISE": f"127.0.0.1:{relay.server_address[1]}"}
-    cluster = Cluster(nodes=1, gateways=1, replicas=1, settings=settings)
-    relay.node_address = lambda: tuple(json.loads((cluster.folder / "n1" / "settings.json").read_text())["listen"].split(":"))
-    threading.Thread(target=relay.serve_forever, daemon=True).start()
-    with relay, contextlib.ExitStack() as stack:
-        stack.callback(relay.shutdown)
-        s3, body = stack.enter_context(running(cluster)), os.urandom(SIZE)
+    relay, body = DamagingRelay(), os.urandom(SIZE)
+    cluster = Cluster(nodes=1, gateways=1, replicas=1, settings={**FEW_PARTITIONS, "RINGFORT_ADVERTISE": relay.address})
+    relay.node_settings = cluster.folder / "n1" / "settings.json"
+    with relay, running(cluster) as s3:
         s3.put_object(Bucket=BUCKET, Key="earlier", Body=body)
         for key, damage in DAMAGE.items():
             change = [lambda chunk, damage=damage: damage(chunk, relay.payloads[0])]

@@ -3,43 +3,25 @@
 The same search of an earlier release shows that it would find them."""
 
 import base64
-import contextlib
 import os
 import socket
-import socketserver
-import threading
 
 import pytest
 from harness.clients import iam_client, s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys
+from harness.relay import Relay
 from harness.release import binary_of
 
 pytestmark = pytest.mark.timeout(1200)
 
 
-class Relay(socketserver.ThreadingTCPServer):
-    """Forwards connections to a node, and records both directions."""
+class RecordingRelay(Relay):
+    def __init__(self, node: str) -> None:
+        super().__init__(node)
+        self.streams: dict[socket.socket, bytearray] = {}
 
-    daemon_threads = True
-
-    def __init__(self, node):
-        super().__init__(("127.0.0.1", 0), None)
-        self.node_port, self.streams = int(node.rsplit(":", 1)[1]), []
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def finish_request(self, request, _):
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.node_port)) as node:
-            threading.Thread(target=self.forward, args=(request, node), daemon=True).start()
-            self.forward(node, request)
-
-    def forward(self, source, target):
-        self.streams.append(recorded := bytearray())
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while piece := source.recv(1 << 20):
-                recorded += piece
-                target.sendall(piece)
-            target.shutdown(socket.SHUT_WR)
+    def observe(self, source: socket.socket, data: bytes) -> None:
+        self.streams.setdefault(source, bytearray()).extend(data)
 
 
 class RecordedCluster(Cluster):
@@ -59,8 +41,8 @@ class RecordedCluster(Cluster):
     def relayed(self, args):
         if args[0] == "gateway" or "--listen" not in args:
             return args
-        self.relays.append(Relay(args[args.index("--listen") + 1]))
-        return [*args, "--advertise", f"127.0.0.1:{self.relays[-1].server_address[1]}"]
+        self.relays.append(RecordingRelay(args[args.index("--listen") + 1]))
+        return [*args, "--advertise", self.relays[-1].address]
 
     def run(self, *args, **more):
         if args[:2] == ("cluster", "init") and not self.has_secret_files:
@@ -73,7 +55,6 @@ class RecordedCluster(Cluster):
     def stop(self):
         super().stop()
         for relay in self.relays:
-            relay.shutdown()
             relay.server_close()
 
 
@@ -115,7 +96,7 @@ def search(settings, encryptions, needles):
         for process in cluster.processes:
             process.kill()
         files = [path for path in cluster.folder.rglob("*") if path.is_file()]
-        streams = [stream for relay in cluster.relays for stream in relay.streams]
+        streams = [stream for relay in cluster.relays for stream in list(relay.streams.values())]
         assert sum(map(len, streams)) > len(encryptions) * 10_000_000, "the bodies have passed the relays"
         print(f"searched {sum(path.stat().st_size for path in files)} bytes of files, {sum(map(len, streams))} of traffic")
         return found_in((path.read_bytes() for path in files), needles), found_in(streams, needles)

@@ -1,44 +1,25 @@
 """The line between two sites, and the remotes that lead over it."""
 
-import select
 import socket
-import socketserver
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from typing import Any
 
 from .process import wait_until
+from .relay import Relay
 
 
-class Line(socketserver.ThreadingTCPServer):
-    """Forwards connections on loopback. While it is cut, nothing moves, and afterwards those connections are closed."""
+class Line(Relay):
+    """While it is cut, nothing moves. Afterwards, the connections that have tried are closed."""
 
-    daemon_threads, request_queue_size = True, 256
+    is_cut = False
 
-    def __init__(self, port: int) -> None:
-        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
-        self.port, self.address, self.is_cut = port, f"127.0.0.1:{self.server_address[1]}", False
-
-    def finish_request(self, client: Any, _: Any) -> None:
-        with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as store:
-            while not self.is_cut:
-                for side in select.select([client, store], [], [], 0.1)[0]:
-                    if not (data := side.recv(1 << 16)):
-                        return
-                    (store if side is client else client).sendall(data)
+    def observe(self, source: socket.socket, data: bytes) -> None:
+        if self.is_cut:
             wait_until(lambda: not self.is_cut, "the end of the cut", 600)
+            raise ConnectionResetError
 
-
-@contextmanager
-def line_to(address: str) -> Iterator[Line]:
-    with Line(int(address.rpartition(":")[2])) as line:
-        threading.Thread(target=line.serve_forever).start()
-        try:
-            yield line
-        finally:
-            line.is_cut = False
-            line.shutdown()
+    def server_close(self) -> None:
+        self.is_cut = False
+        super().server_close()
 
 
 def add_remote(store: Any, name: str, address: str, keys: Any, *more: str) -> Any:
