@@ -146,7 +146,7 @@ impl StorageSettings {
         let mut settings = ConductorSettings::default();
         let ms = |flag: &str, given: Option<DurationArg>, least_s: u64, default: u64| {
             let span = at_least(flag, given, least_s, Duration::from_millis(default))?;
-            Ok(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+            Ok::<_, Failure>(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
         };
         let liveness = &mut settings.liveness;
         // Shorter than the time within which a node is asked would take a busy one for a dead one.
