@@ -12,7 +12,6 @@ use crate::whole::settings::{MAX_CLOCK_SKEW_MS, Settings};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use tokio::sync::RwLock;
 
 /// Each has its own keys: one under each prefix in each bucket.
 pub(super) const WRITERS: usize = 3;
@@ -65,8 +64,6 @@ pub(super) type Place = (&'static str, String);
 
 /// The model.
 pub struct Model {
-    /// Clients share this while they change the buckets. Whoever holds it alone stops them.
-    pub gate: RwLock<()>,
     buckets: Vec<Bucket>,
     keys: Mutex<BTreeMap<Place, Key>>,
     /// The first of each promise: later ones often follow from it.
@@ -115,7 +112,6 @@ impl Model {
             }
         }
         Self {
-            gate: RwLock::default(),
             buckets,
             keys: Mutex::new(keys),
             broken: Mutex::default(),

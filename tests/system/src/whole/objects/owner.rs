@@ -25,7 +25,6 @@ pub(super) async fn retain_by_default(
     if let Some(delay) = BucketPlan::of(run).retains_after
         && works_after(delay, stop).await
     {
-        let _working = run.model.gate.read().await;
         run.model.set_default_retention(DefaultRetention::InDoubt);
         configure(run, MAIN, "object-lock", Some(LOCK)).await?;
         run.model
@@ -40,7 +39,6 @@ pub(super) async fn vary_quota(run: Run<'_>, stop: &watch::Receiver<bool>) -> Re
     while run.settings.has(Feature::Quotas)
         && works_after(Duration::from_millis(random.between(500, 4_000)), stop).await
     {
-        let _working = run.model.gate.read().await;
         if tighten_quota(run, random.below(4)).await.is_ok() {
             sleep(Duration::from_millis(random.between(100, 1_000))).await;
         }

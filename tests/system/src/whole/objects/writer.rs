@@ -108,9 +108,7 @@ impl<'a> Writer<'a> {
             let prefix = self.random.pick(&[KEEP, COLD, BRIEF]);
             self.place = (self.bucket.name, format!("{prefix}{}", self.number));
             self.reader.gateway = self.random.index(self.run.clients.gateways());
-            let working = self.run.model.gate.read().await;
             self.act().await;
-            drop(working);
             operations += 1;
             let pause_ms = self.random.pick(&PAUSES_MS);
             let pause = Duration::from_millis(self.random.between(1, pause_ms + 1));
@@ -135,11 +133,11 @@ impl<'a> Writer<'a> {
         let Some(entry) = known.get(self.random.index(known.len().max(1))) else {
             return self.create(None).await;
         };
-        // One key mostly rests, so that its current version expires while its writer looks on.
+        // One key rests after each object, so that its current version expires while its writer looks on.
         if self.number == 0
             && self.place.1.starts_with(BRIEF)
             && self.has(Feature::Lifecycle)
-            && self.random.chance(980)
+            && known.last().is_some_and(|it| it.body.is_some())
         {
             self.reader.audit(&self.place).await.ok();
             return;

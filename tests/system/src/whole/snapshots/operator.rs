@@ -116,7 +116,6 @@ impl<'a> Operator<'a> {
             self.random.pick(&[KEEP, COLD, BRIEF]),
         );
         let wanted = self.reader.objects(&snapshot.alias, prefix).await?;
-        let _working = self.run.model.gate.read().await;
         let mut rewind = Rewind::new(self.run, &snapshot.name, prefix, wanted);
         if let Err(why) = rewind
             .pass(&self.admins, Duration::ZERO)

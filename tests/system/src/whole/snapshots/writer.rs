@@ -58,12 +58,10 @@ impl Writer {
         let mut slots = [UNDONE, THINNED, THINNED].map(|folder| self.new_slot(folder));
         while !*stop.borrow() {
             let slot = &mut slots[self.random.index(3)];
-            let working = run.model.gate.read().await;
             // Keys and folders also appear after a snapshot was taken.
             if !self.change(slot).await || self.random.chance(40) {
                 *slot = self.new_slot(slot.folder);
             }
-            drop(working);
             let pause_ms = self.random.pick(&[1, 30, 300]);
             let pause = Duration::from_millis(self.random.between(0, pause_ms));
             sleep(run.clients.paced(pause)).await;
