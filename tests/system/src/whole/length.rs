@@ -1,13 +1,22 @@
 //! How much work a seed does, and how it ends. A simulated second costs as much as dozens of operations, so most seeds pack many
 //! operations into few seconds, and wait for only one ending.
 
+use super::feature::{self, Feature};
 use super::settings::{Bias, Settings};
 use crate::random::{Random, mix};
 use std::time::Duration;
 
 /// Sets these draws apart from the others of a seed.
 const LENGTHS: u64 = 0x6c65_6e67;
-const OPERATIONS: [u32; 4] = [500, 1_000, 2_000, 3_000];
+const OPERATIONS: [u32; 3] = [1_000, 2_000, 3_000];
+/// Each of these adds about as much work to an operation as the operation itself.
+const COSTLY: [Feature; 5] = [
+    Feature::Codes,
+    Feature::Tiers,
+    Feature::Replication,
+    Feature::TwoSites,
+    Feature::Snapshots,
+];
 /// More operations take more time, and so meet more faults.
 const TIME_PER_OPERATION: Duration = Duration::from_millis(4);
 /// The sizes of pages and checkpoints are meant for about this many operations, and grow with more.
@@ -30,6 +39,13 @@ pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
     let mut random = Random::new(mix(seed ^ LENGTHS));
     let is_slow = random.chance(100) || bias.is_narrowed();
     let (drawn, tests_health) = (random.pick(&OPERATIONS), random.chance(500));
+    // The seed's own features count too, so that shrinking it keeps its length.
+    let features = &feature::draw(seed) | &settings.features;
+    let extra_cost: u32 = COSTLY
+        .iter()
+        .map(|it| u32::from(features.contains(it)))
+        .sum();
+    let drawn = drawn / (1 + extra_cost);
     // Tiny segments make each write several times as dear.
     settings.has_tiny_segments &= is_slow || settings.features.is_empty() || random.chance(300);
     let is_short = is_slow || settings.has_tiny_segments;

@@ -394,7 +394,7 @@ impl Settings {
             checkpoint_bytes: u64::from(self.scale()) * (256 << 10),
             checkpoint_rows: usize::from(self.scale()) * 150,
             reserve_bytes: self.reserve_bytes,
-            index_cache_bytes: 256 << 10,
+            index_cache_bytes: usize::from(self.scale()) * (256 << 10),
             is_driven_by_caller: true,
             ..EngineOptions::default()
         };
