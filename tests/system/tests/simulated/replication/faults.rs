@@ -287,3 +287,40 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
     check_long_transfer(false);
     check_long_transfer(true);
 }
+
+/// A write from before the link has no event. If only one replica has it, the first copy misses it too, and the key's next change
+/// makes it part of the history.
+#[test]
+fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
+    on_sites(true, async |here, there| {
+        let (network, machines) = (&here.cluster.world.network, &here.cluster.machines);
+        here.send("PUT /bucket/key", "one").await;
+        network.delay("Accept", Duration::from_millis(200));
+        let reach_one_replica = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let gateway = here.cluster.gateways.0[1].lock().id();
+            for machine in &machines[1..] {
+                network.cut(gateway, machine.lock().id);
+            }
+            pass_seconds(1).await;
+        };
+        tokio::select! {
+            answer = here.ask("PUT /bucket/key", &[], "two") => panic!("{answer:?}"),
+            () = reach_one_replica => {}
+        }
+        machines[0].lock().crash(false);
+        here.restart_gateways().await;
+        network.mend();
+        pass_seconds(3).await;
+        here.replicate(rule()).await;
+        assert_eq!(there.read("key").await, "one");
+        machines[1].lock().crash(false);
+        machines[0].lock().start().unwrap();
+        here.send("PUT /bucket/key", "three").await;
+        machines[1].lock().start().unwrap();
+        here.catch_up().await;
+        let versions = here.contents(&["ETag"]).await;
+        assert_eq!(versions.len(), 3);
+        assert_eq!(there.contents(&["ETag"]).await, versions);
+    });
+}
