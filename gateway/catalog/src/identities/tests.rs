@@ -55,10 +55,16 @@ async fn look() {
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
 }
 
-/// A gateway that keeps keys in mind, as each does that runs.
+/// A gateway that keeps keys in mind, as each does that serves requests. An idle one lets them expire.
 async fn watching(node: &OneNode) -> (Catalog, watch::Sender<bool>) {
     let (catalog, (stop, stopped)) = (node.catalog(), watch::channel(false));
-    let watched = catalog.clone();
+    let (watched, busy) = (catalog.clone(), catalog.clone());
+    tokio::spawn(async move {
+        loop {
+            busy.still_holds(busy.turn());
+            look().await;
+        }
+    });
     tokio::spawn(async move { watched.watch_keys(stopped).await });
     (catalog, stop)
 }
