@@ -13,6 +13,7 @@ mod config;
 mod damage;
 mod definition;
 mod doctor;
+mod extract;
 mod feed;
 mod find;
 mod identity;
@@ -106,6 +107,10 @@ pub(crate) enum Command {
     ///
     /// Set --admin-endpoint to the admin port of a surviving storage node.
     UnsafeRecover(recover::RecoverArgs),
+    /// Read objects from disks into plain files, without a cluster
+    ///
+    /// It never writes to the disks. It saves what it can, and exits with 1 if anything is missing or damaged.
+    Extract(extract::ExtractArgs),
     /// Create and update buckets, users, keys and more from a file
     Apply(setup::ApplyArgs),
     /// Write the buckets, users, keys and more as a file for `ringfort apply`
@@ -215,6 +220,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Damage(command) => damage::run(command).await,
         Command::Layout(command) => layout::run(command).await,
         Command::UnsafeRecover(args) => recover::run(args).await,
+        Command::Extract(args) => extract::run(args).await,
         Command::Apply(args) => setup::apply(args).await,
         Command::Export(args) => setup::export(args).await,
         Command::Backup(command) => backup::run(command).await,

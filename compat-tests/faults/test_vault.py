@@ -246,6 +246,19 @@ def test_a_name_that_another_cluster_has_lost_stays_free(cluster, vault, tmp_pat
     vault.call("transit/restore/shared", backup=backup)
 
 
+def test_extract_asks_vault_for_the_keys(vault: Vault, tmp_path: Path) -> None:
+    store = Store(tmp_path, more=("--bucket", "photos"))
+    store.process.env = {**os.environ, **FEW_PARTITIONS, **vault.settings()}
+    try:
+        store.start().s3().put_object(Bucket="photos", Key="k", Body=body(0), **SSE_S3)
+    finally:
+        store.process.kill()
+    argv = [store.binary, "extract", "--disk", store.data, "--to", tmp_path / "out"]
+    assert "give --vault-address" in subprocess.run(argv, capture_output=True, text=True).stdout
+    subprocess.run(argv, env=store.process.env, check=True)
+    assert (tmp_path / "out/objects/photos/k").read_bytes() == body(0)
+
+
 def test_a_denied_key_stops_no_other_rewrite(cluster, vault):
     s3, bucket = s3_client(cluster.endpoints[0], cluster.keys), fresh_name()
     s3.create_bucket(Bucket=bucket)

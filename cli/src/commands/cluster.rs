@@ -443,6 +443,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_used_disk_or_a_restored_authority_is_refused() {
+        use ringfort_engine::disk::{Disk as _, os::OsDisk};
+        let data = tempfile::tempdir().unwrap();
+        let settings =
+            NodeSettings::new(&NodeArgs::default(), data.path(), Default::default()).unwrap();
+        let disk = || OsDisk::open(&settings.disks[0]).unwrap();
+        let refusal = || check_unused(&settings).unwrap_err().message;
+        drop(disk());
+        CertificateAuthority::create(Default::default())
+            .unwrap()
+            .save(data.path())
+            .unwrap();
+        assert!(refusal().contains("move them away"));
+        // As after an interrupted `init`.
+        settings.remember().unwrap();
+        assert_eq!(check_unused(&settings), Ok(()));
+        disk().create("segment-0000000000000002", 0).unwrap();
+        assert!(refusal().contains("give an empty --disk"));
+    }
+
+    #[test]
     fn a_log_learns_where_the_keys_are_and_not_what() {
         let key = folder::draw_key(&Environment::os());
         let made = CreatedCluster {

@@ -49,7 +49,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Check and repair",
-        commands: &["status", "doctor", "ready", "jobs", "verify", "scrub", "repair", "damage", "unsafe-recover"],
+        commands: &["status", "doctor", "ready", "jobs", "verify", "scrub", "repair", "damage", "unsafe-recover", "extract"],
         examples: &["doctor --data ./store"],
     },
     Group {

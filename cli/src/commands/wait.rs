@@ -3,7 +3,7 @@
 //! A command supplies a request for its status, and a pure function from that status to a [`Verdict`]. The driver writes only to
 //! standard error: the command prints its own report afterwards.
 
-mod display;
+pub(super) mod display;
 #[cfg(test)]
 mod tests;
 

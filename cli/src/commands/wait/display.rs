@@ -13,7 +13,7 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 const WARN_AFTER: Duration = Duration::from_secs(30);
 
 /// Clears its line on the terminal when it is dropped.
-pub(super) struct ProgressDisplay {
+pub(in crate::commands) struct ProgressDisplay {
     /// Hidden unless standard error is a terminal.
     bar: ProgressBar,
     /// Replaces the spinner once the work can be counted.
@@ -23,7 +23,7 @@ pub(super) struct ProgressDisplay {
 
 impl ProgressDisplay {
     /// With `--json` a program reads the pipe, so it gets errors and warnings only.
-    pub(super) fn new(is_json: bool) -> Result<Self, Failure> {
+    pub(in crate::commands) fn new(is_json: bool) -> Result<Self, Failure> {
         let bar = ProgressBar::new_spinner();
         let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
         Ok(Self {
@@ -33,7 +33,7 @@ impl ProgressDisplay {
         })
     }
 
-    pub(super) fn show(&mut self, progress: &Progress, has_advanced: bool) {
+    pub(in crate::commands) fn show(&mut self, progress: &Progress, has_advanced: bool) {
         if let Some(left) = progress.left {
             if let Some(style) = self.bar_style.take() {
                 self.bar.set_style(style);

@@ -1,0 +1,176 @@
+//! `ringfort extract`: objects as plain files, from disks that no cluster serves.
+
+mod folders;
+mod keys;
+
+use crate::commands::output::{bytes, print_json, printable};
+use crate::commands::wait::Progress;
+use crate::commands::wait::display::ProgressDisplay;
+use crate::failure::{FAILED, Failure};
+use crate::settings::whole_folders;
+use ringfort_extract::report::{self, Line, Status, Summary};
+use ringfort_extract::{Event, ExtractError, ExtractOptions, extract};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// The report has the rest.
+const GAPS_SHOWN: usize = 20;
+
+#[derive(clap::Args)]
+pub(crate) struct ExtractArgs {
+    /// A disk's folder, or the --data folder around it (repeatable). Give all that you have, from all nodes
+    #[arg(long, required = true, value_name = "FOLDER", value_delimiter = ',')]
+    disk: Vec<PathBuf>,
+    /// A new or empty folder for the files and the report. Give it again to continue
+    #[arg(long, value_name = "FOLDER")]
+    to: PathBuf,
+    /// Only this bucket (repeatable)
+    #[arg(long)]
+    bucket: Vec<String>,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Also the older versions
+    #[arg(long)]
+    versions: bool,
+    /// List the objects and write the report, but neither check nor copy their bodies
+    #[arg(long)]
+    list: bool,
+    #[command(flatten)]
+    keys: keys::KeyArgs,
+    /// Print only the summary, as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
+    let found = folders::search(&whole_folders(&args.disk), &args.to)?;
+    let keys = args.keys.load(&found.folders)?;
+    let options = ExtractOptions {
+        to: args.to,
+        buckets: args.bucket,
+        prefix: args.prefix.unwrap_or_default(),
+        has_versions: args.versions,
+        is_listing: args.list,
+        skips_syncs: false,
+    };
+    let mut screen = Screen {
+        display: Some(ProgressDisplay::new(args.json)?),
+        is_json: args.json,
+        is_listing: args.list,
+        objects: 0,
+        copied_bytes: 0,
+        gaps: Vec::new(),
+    };
+    let ended = extract(&found.disks, &options, keys, &mut |event| {
+        screen.show(event)
+    })
+    .await;
+    screen.display = None;
+    let summary = ended.map_err(|error| match error {
+        ExtractError::Invalid(why) => Failure::usage(why),
+        ExtractError::Failed(why) => Failure::failed(why),
+    })?;
+    if args.json {
+        print_json(&summary)?;
+    } else {
+        for line in screen.gaps.iter().chain(&conclusion(&summary, &options)) {
+            anstream::println!("{}", printable(line));
+        }
+    }
+    Ok(ExitCode::from(if summary.is_complete { 0 } else { FAILED }))
+}
+
+struct Screen {
+    /// `None` once other output has taken its place.
+    display: Option<ProgressDisplay>,
+    is_json: bool,
+    is_listing: bool,
+    objects: u64,
+    copied_bytes: u64,
+    gaps: Vec<String>,
+}
+
+impl Screen {
+    fn show(&mut self, event: Event<'_>) {
+        match event {
+            Event::Scanning(_) => {}
+            Event::Copying(total) => self.copied_bytes = total,
+            Event::Reported(line) => self.note(line),
+        }
+        if let Some(display) = &mut self.display {
+            let summary = match event {
+                Event::Scanning(left) => format!("reading the logs: {left} segments left"),
+                _ => format!(
+                    "{} objects done, {} copied",
+                    self.objects,
+                    bytes(self.copied_bytes)
+                ),
+            };
+            display.show(&Progress::new(summary), true);
+        }
+    }
+
+    fn note(&mut self, line: &Line) {
+        let gap = match line {
+            Line::Damage(it) => Some(format!("damaged: {}/{}: {}", it.disk, it.file, it.reason)),
+            Line::Object(it) => {
+                self.objects += 1;
+                let (status, name) = (<&str>::from(it.status), format!("{}/{}", it.bucket, it.key));
+                if self.is_listing && !self.is_json {
+                    self.display = None;
+                    let size = it.head.as_ref().map_or(0, |head| head.size);
+                    let id = printable(it.version_id.as_deref().unwrap_or("-"));
+                    anstream::println!("{status:13} {size:>13}  {id:32}  {}", printable(&name));
+                }
+                let reason = it
+                    .reason
+                    .as_ref()
+                    .filter(|_| it.status != Status::DeleteMarker);
+                reason.map(|why| format!("{status}: {name}: {why}"))
+            }
+            Line::Partitions { .. } | Line::Bucket { .. } | Line::Summary(_) => None,
+        };
+        if self.gaps.len() < GAPS_SHOWN {
+            self.gaps.extend(gap);
+        }
+    }
+}
+
+fn conclusion(summary: &Summary, options: &ExtractOptions) -> Vec<String> {
+    let verb = if options.is_listing {
+        "Listed"
+    } else {
+        "Extracted"
+    };
+    let report = options.to.join(report::FILE_NAME);
+    let noun = if summary.objects == 1 {
+        "object"
+    } else {
+        "objects"
+    };
+    let mut lines = vec![format!(
+        "{verb} {} {noun}, {}. The report is {}.",
+        summary.objects,
+        bytes(summary.bytes),
+        report.display()
+    )];
+    #[rustfmt::skip]
+    let gaps = [
+        ("Missing partitions", summary.missing_partitions, "Their objects are not even named: add the other disks"),
+        ("Damaged places", summary.damaged_places, "A hole may hide objects, overwrites and deletions, unless another disk has them"),
+        ("Lost objects", summary.lost, "Add any other disks or copies, even old ones"),
+        ("Uncertain objects", summary.uncertain, "They may have been replaced or deleted, and go into the folder `uncertain`"),
+        ("Locked objects", summary.locked, "Repeat the command with their keys"),
+        ("Objects in tiers", summary.tiered, "`ringfort backup restore --tiered-objects` loads them from a metadata backup"),
+        ("Blocked files", summary.blocked, "Move away what has their names, or give another --to"),
+        ("Buckets without a name", summary.unnamed_buckets, "They go by their ids"),
+    ];
+    for (what, count, advice) in gaps.into_iter().filter(|it| it.1 > 0) {
+        lines.push(format!("{what}: {count}. {advice}."));
+    }
+    if summary.replicas_min == 1 {
+        lines.push("Some keys were read from a single replica. If the store had more, this one may have missed writes.".to_owned());
+    }
+    lines
+}

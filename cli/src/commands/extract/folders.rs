@@ -1,0 +1,75 @@
+//! Finds the disks in and below the given folders. It reads no settings, which may be lost or name another machine's paths.
+
+use crate::failure::Failure;
+use ringfort_control::file;
+use ringfort_engine::disk::read_only::ReadOnlyDisk;
+use ringfort_extract::Source;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// As in `node-1/disk1`.
+const DEPTH_MAX: usize = 2;
+
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) disks: Vec<Source>,
+    /// All that were searched. They may hold keyrings.
+    pub(super) folders: Vec<PathBuf>,
+}
+
+pub(super) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
+    let to = std::path::absolute(to).map_err(|error| Failure::usage(format!("--to: {error}")))?;
+    let around_target = to.ancestors().find_map(|it| it.canonicalize().ok());
+    let mut found = Found::default();
+    for folder in given {
+        let refusal = |why: &dyn std::fmt::Display| {
+            Failure::usage(format!("--disk {}: {why}", folder.display()))
+        };
+        let real = folder.canonicalize().map_err(|error| refusal(&error))?;
+        if around_target
+            .as_ref()
+            .is_some_and(|it| it.starts_with(&real))
+        {
+            return Err(refusal(
+                &"--to lies inside it: write somewhere else, best to another device",
+            ));
+        }
+        let disks_before = found.disks.len();
+        found.visit(real, 0)?;
+        if found.disks.len() == disks_before {
+            return Err(refusal(
+                &"it holds no disk, whose files are named segment-…: is it mounted?",
+            ));
+        }
+    }
+    found.disks.sort_by(|one, other| one.name.cmp(&other.name));
+    found.disks.dedup_by(|one, other| one.name == other.name);
+    Ok(found)
+}
+
+impl Found {
+    fn visit(&mut self, folder: PathBuf, depth: usize) -> Result<(), Failure> {
+        let names = file::names_in(&folder)
+            .map_err(Failure::failed)?
+            .unwrap_or_default();
+        let names = || names.iter().map(|it| it.to_string_lossy());
+        if names().any(|it| it == "anchor" || it.starts_with("segment-")) {
+            let name = folder.display().to_string();
+            let disk = ReadOnlyDisk::open(&folder)
+                .map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
+            self.disks.push(Source {
+                name,
+                disk: Arc::new(disk),
+            });
+        }
+        // Hidden folders may be a file system's snapshots.
+        for name in names().filter(|it| !it.starts_with('.') && it != "lost+found") {
+            let below = folder.join(&*name);
+            if depth < DEPTH_MAX && below.is_dir() {
+                self.visit(below, depth + 1)?;
+            }
+        }
+        self.folders.push(folder);
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! Gathers the encryption keys that `extract` may use.
+
+use crate::failure::Failure;
+use crate::settings::gateway::GatewayFlags;
+use crate::settings::kms::{read_keys, vault};
+use ringfort_control::keyring;
+use ringfort_kms::{OfflineKeys, SecretKey};
+use std::path::PathBuf;
+
+#[derive(clap::Args)]
+pub(super) struct KeyArgs {
+    /// The store's key file, or one from `ringfort kms export` (repeatable)
+    #[arg(long, env = "RINGFORT_KMS_KEY_FILE", value_name = "FILE")]
+    kms_key_file: Vec<PathBuf>,
+    /// The file `keyring` from a node's --data folder (repeatable). Those inside a --disk are found without it
+    #[arg(long, value_name = "FILE")]
+    keyring: Vec<PathBuf>,
+    /// A file with customers' keys for SSE-C, one per line, in base64 or hexadecimal (repeatable)
+    #[arg(long, value_name = "FILE")]
+    sse_c_key_file: Vec<PathBuf>,
+    /// The URL of the store's Vault or OpenBao
+    #[arg(long, env = "RINGFORT_VAULT_ADDRESS")]
+    vault_address: Option<String>,
+    /// A file with the Vault token [default: the variable VAULT_TOKEN]
+    #[arg(long, env = "RINGFORT_VAULT_TOKEN_FILE")]
+    vault_token_file: Option<PathBuf>,
+    /// A PEM file with the authority of Vault's certificate [default: the machine's authorities]
+    #[arg(long, env = "RINGFORT_VAULT_CA_FILE")]
+    vault_ca_file: Option<PathBuf>,
+    /// The path of the transit engine [default: transit]
+    #[arg(long, env = "RINGFORT_VAULT_MOUNT")]
+    vault_mount: Option<String>,
+    /// The Vault namespace
+    #[arg(long, env = "RINGFORT_VAULT_NAMESPACE")]
+    vault_namespace: Option<String>,
+}
+
+impl KeyArgs {
+    /// Also takes the keyrings in `folders`.
+    pub(super) fn load(self, folders: &[PathBuf]) -> Result<OfflineKeys, Failure> {
+        let mut entries = Vec::new();
+        for path in &self.keyring {
+            let absent = || Failure::usage(format!("--keyring {} does not exist", path.display()));
+            entries.extend(
+                keyring::read_entries(path)
+                    .map_err(Failure::usage)?
+                    .ok_or_else(absent)?,
+            );
+        }
+        for folder in folders {
+            match keyring::read_entries(&folder.join(keyring::FILE_NAME)) {
+                Ok(found) => entries.extend(found.into_iter().flatten()),
+                Err(error) => {
+                    anstream::eprintln!("warning: going on without this keyring: {error}")
+                }
+            }
+        }
+        let mut generations = keys_in(&self.kms_key_file)?;
+        generations.extend(entries.iter().map(|it| SecretKey::new(it.material)));
+        let vault = vault(&GatewayFlags {
+            vault_address: self.vault_address,
+            vault_token_file: self.vault_token_file,
+            vault_ca_file: self.vault_ca_file,
+            vault_mount: self.vault_mount,
+            vault_namespace: self.vault_namespace,
+            ..GatewayFlags::default()
+        })?;
+        Ok(OfflineKeys::new(
+            generations,
+            keys_in(&self.sse_c_key_file)?,
+            vault,
+        ))
+    }
+}
+
+fn keys_in(files: &[PathBuf]) -> Result<Vec<SecretKey>, Failure> {
+    let mut keys = Vec::new();
+    for path in files {
+        keys.extend(read_keys(path)?.0.into_iter().map(|(_, key)| key));
+    }
+    Ok(keys)
+}
