@@ -4,13 +4,18 @@ use super::body;
 use super::client::{Answer, Client, Request};
 use super::cluster::Cluster;
 use super::document::Element;
+use bytes::Bytes;
 use http::Method;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A kind of listing: its query parameter, and the parameter and element of its second marker.
 type Listing = [&'static str; 3];
 const VERSIONS: Listing = ["versions", "version-id-marker", "NextVersionIdMarker"];
 const UPLOADS: Listing = ["uploads", "upload-id-marker", "NextUploadIdMarker"];
+
+/// The bodies of versions, by path and id.
+pub type Bodies = BTreeMap<(String, String), Bytes>;
 
 /// A client that goes through whole buckets.
 pub struct Inventory {
@@ -46,7 +51,8 @@ impl Inventory {
     ///
     /// # Errors
     /// The first one that cannot be read, or differs from its entry.
-    pub async fn read_all(&mut self) -> Result<(), String> {
+    pub async fn read_all(&mut self) -> Result<Bodies, String> {
+        let mut bodies = Bodies::new();
         for (path, entry) in self.list(VERSIONS, "Version").await? {
             let (id, etag) = (entry.text_of("VersionId"), entry.text_of("ETag"));
             let read = self.get(&path, &[("versionId", id)]).await?;
@@ -60,8 +66,9 @@ impl Inventory {
             if !is_intact || read.body.len().to_string() != entry.text_of("Size") {
                 return Err(format!("version {id} of {path} differs from its entry"));
             }
+            bodies.insert((path, id.to_owned()), read.body);
         }
-        Ok(())
+        Ok(bodies)
     }
 
     /// Aborts all uploads and deletes all objects. Versioned keys keep a delete marker. Retentions must have ended.

@@ -5,6 +5,7 @@
 
 use super::cluster::Cluster;
 use super::exemption::Exemption;
+use super::extraction;
 use super::network::short;
 use super::promise::Promise;
 use super::run::Report;
@@ -110,7 +111,11 @@ impl<'a> Closing<'a> {
         // The three replicas of a partition take turns.
         sleep(garbage.every * 4 + garbage.delete_grace).await;
         let read = inventory.read_all().await;
-        report.check(Promise::ReadsBack, read);
+        if let Ok(served) = &read {
+            let breaches = extraction::check(self.cluster, served, is_damaged).await;
+            report.check_none(Promise::ExtractMatches, breaches);
+        }
+        report.check(Promise::ReadsBack, read.map(drop));
         let freed = self.delete_all(&mut inventory).await;
         report.check(Promise::SpaceReturns, freed);
         Ok(())

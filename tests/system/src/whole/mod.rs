@@ -45,6 +45,7 @@ pub mod coverage;
 mod damage;
 pub mod disk;
 pub mod exemption;
+pub mod extraction;
 pub mod fault;
 pub mod faults;
 pub mod feature;

@@ -55,6 +55,7 @@ promises! {
     LossReported: "a lost chunk or key stays in the report",
     DrainEmpties: "a drain succeeds only if the node is empty",
     ExportMatches: "an export plans no change",
+    ExtractMatches: "the disks alone give what the cluster serves",
     SearchMatches: "a search finds what is listed",
 
     // Objects

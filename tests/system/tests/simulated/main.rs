@@ -5,6 +5,7 @@ mod clones;
 mod copies;
 mod damage;
 mod downloads;
+mod extract;
 mod feed;
 mod fragments;
 mod histories;

@@ -19,6 +19,9 @@ const ENCRYPTED: &[(&str, &str)] = &[("x-amz-server-side-encryption", "AES256")]
 /// Until every gateway has read a changed file, or a changed record.
 const SPREADS_WITHIN: Duration = Duration::from_secs(6);
 
+/// The generations that the key file can hold.
+pub(in crate::whole) const KEY_FILE_KEYS: [[u8; 32]; 2] = [[1; 32], [2; 32]];
+
 /// The key file of all gateways. Its first line is the first generation of the master key.
 pub(super) struct KeyFile(Arc<Mutex<String>>);
 
@@ -34,8 +37,9 @@ impl KeyFile {
         SecretText::new(move || Ok(text.lock().clone()))
     }
 
-    fn set(&self, generations: &[u8]) {
-        let line = |byte: &u8| format!("{MASTER_KEY}:{}", hex::encode([*byte; 32]));
+    fn set(&self, generations: &[usize]) {
+        let line =
+            |number: &usize| format!("{MASTER_KEY}:{}", hex::encode(KEY_FILE_KEYS[number - 1]));
         *self.0.lock() = Vec::from_iter(generations.iter().map(line)).join("\n");
     }
 }

@@ -28,6 +28,7 @@ use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
 use checker::{has_false_alarm, summary};
+pub(super) use lost_key::KEY_FILE_KEYS;
 use lost_key::KeyFile;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;

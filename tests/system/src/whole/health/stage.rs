@@ -183,7 +183,11 @@ impl<'a> Stage<'a> {
     }
 
     pub(super) async fn read_all(&self) -> Result<(), String> {
-        census::inventory(self.run).await?.read_all().await
+        census::inventory(self.run)
+            .await?
+            .read_all()
+            .await
+            .map(drop)
     }
 
     /// Asks for a code for new bodies, and returns whether it fits the cluster.
