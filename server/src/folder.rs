@@ -306,7 +306,7 @@ pub fn write_admin_token(folder: &Path, token: &str) -> Result<(), Failure> {
 }
 
 /// The folder's remembered settings.
-pub fn remembered_path(data: &Path) -> PathBuf {
+pub(crate) fn remembered_path(data: &Path) -> PathBuf {
     data.join("settings.json")
 }
 

@@ -7,11 +7,13 @@
 mod disks;
 mod readiness;
 mod settings;
+mod unused;
 
 pub(crate) use disks::choose as choose_disks;
 pub use disks::remembered_disks;
 pub(crate) use settings::advertised;
 pub use settings::{NodeArgs, NodeSettings};
+pub use unused::check_unused;
 
 use crate::drain::Signals;
 use crate::failure::Failure;
