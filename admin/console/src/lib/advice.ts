@@ -88,6 +88,7 @@ const FLAGS: Record<string, string> = {
   "--exchange": "Exchange",
   "--format": "Message format",
   "--iam-export": "MinIO’s IAM export",
+  "--keep-buckets": "Keep them, and allow writes",
   "--name": "Name",
   "--no-identities": "Leave out users, groups and policies",
   "--opaque-etags": "The source’s ETags are not MD5 digests",
