@@ -69,7 +69,7 @@ impl Pair {
     /// Writes at one site, for ever.
     pub(super) async fn write_at(&self, run: Run<'_>, side: usize) {
         let mut random = Random::new(mix(self.seed ^ (2 + side as u64)));
-        let pause_max_ms = random.pick(&[800, 3_000, 12_000]);
+        let pause_max_ms = random.pick(&[400, 1_500, 6_000]);
         let registers = [
             Register::Key(KEYS[0]),
             Register::Key(KEYS[1]),

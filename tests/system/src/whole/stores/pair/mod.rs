@@ -75,6 +75,7 @@ pub(super) struct Pair {
     seed: u64,
     mode: Mode,
     has_steady_clocks: bool,
+    check_every: Duration,
     second: Arc<Site>,
     webhook: Arc<Webhook>,
     /// Whether the main bucket follows.
@@ -123,11 +124,16 @@ impl Pair {
         ]);
         // A deletion that the follower refuses would hold up the `--wait` of the main bucket's other link.
         let has_other_link = mode == Mode::Drill && settings.has(Feature::Replication);
+        let sends_deletions = random.chance(600) && !has_other_link;
+        let check_every = match random.chance(250) {
+            true => super::replication::CHECK_EVERY,
+            false => GatewayConfig::default().replication_check_every,
+        };
         let webhook = Arc::<Webhook>::default();
         let config = GatewayConfig {
             source_client: SourceClient(Some(cluster.outside.clone())),
             webhook_client: WebhookClient(Some(webhook.clone())),
-            replication_check_every: super::replication::CHECK_EVERY,
+            replication_check_every: check_every,
             lifecycle_day: cluster.gateways.0[0].lock().config.lifecycle_day,
             ..GatewayConfig::default()
         };
@@ -138,7 +144,8 @@ impl Pair {
             second: Arc::new(Site::new("second", cluster).configured(config, error_ms)),
             webhook,
             has_main: Cell::new(mode == Mode::Drill),
-            sends_deletions: Cell::new(random.chance(600) && !has_other_link),
+            sends_deletions: Cell::new(sends_deletions),
+            check_every,
             was_promoted: Cell::new(false),
             unfinished: Cell::new(None),
             failed_round: Cell::new(None),
@@ -179,8 +186,8 @@ impl Pair {
         }
     }
 
-    /// Perhaps breaks the line, in one direction or in both.
-    fn break_line(&self, run: Run<'_>, random: &mut Random) {
+    /// Perhaps breaks the line, in one direction or in both, and returns whether it has.
+    fn break_line(&self, run: Run<'_>, random: &mut Random) -> bool {
         let down = random.pick(&[Trouble::RefusesConnections, Trouble::Hangs]);
         let down = self
             .strikes(run, Fault::StoreDown, random, 600)
@@ -193,6 +200,7 @@ impl Pair {
         for host in hosts {
             run.cluster.outside.set_trouble(host, down.or(flaky));
         }
+        down.or(flaky).is_some()
     }
 
     /// One thing that befalls the pair, and what its operator does about it.
@@ -208,15 +216,15 @@ impl Pair {
             key = Some(Self::grant(old, new).await?);
         }
         self.silent.set(None);
-        self.break_line(run, random);
+        let is_broken = self.break_line(run, random);
         if self.mode == Mode::BothWays && random.chance(500) {
             self.move_clients(run, (old, new), random).await;
         }
         if let Some(key) = key {
             self.revoke(run, old, key).await?;
         }
-        sleep(Duration::from_millis(random.between(0, 8_000))).await;
-        let outage = Duration::from_millis(random.between(0, 12_000));
+        sleep(Duration::from_millis(random.between(0, 5_000))).await;
+        let outage = Duration::from_millis(random.between(0, 8_000)) * u32::from(is_broken);
         let mending = async {
             sleep(outage).await;
             Self::mend_line(run);
@@ -246,7 +254,9 @@ impl Pair {
     /// Stops at a round that fails. The cluster may need its own operator before it serves again.
     async fn operate(&self, run: Run<'_>) {
         let mut random = Random::new(mix(self.seed ^ 1));
-        for _ in 0..random.between(1, 3) {
+        // Paired sites have further rounds at rest.
+        let rounds_max = if self.mode.pairs_sites() { 1 } else { 3 };
+        for _ in 0..random.between(1, rounds_max) {
             let seed = random.bits();
             if let Err(why) = self.round(run, &mut Random::new(seed)).await {
                 Self::note(run, &format!("the round fails: {why}"));
@@ -287,10 +297,15 @@ impl Pair {
             }
             return Ok(());
         }
-        if self.settle(run).await? == 0 {
+        let is_first_leading = self.settle(run).await? == 0;
+        // Only a switch sends what a deposed site has kept.
+        let has_unsent = !self.reported.borrow().is_empty();
+        if is_first_leading && has_unsent {
             self.hand_over(run, first, second).await?;
         }
-        self.hand_over(run, second, first).await?;
+        if !is_first_leading || has_unsent {
+            self.hand_over(run, second, first).await?;
+        }
         self.await_copy(first).await
     }
 
@@ -343,7 +358,7 @@ impl Pair {
 impl Part for Pair {
     fn configure(&self, config: &mut GatewayConfig) {
         config.webhook_client = WebhookClient(Some(self.webhook.clone()));
-        config.replication_check_every = super::replication::CHECK_EVERY;
+        config.replication_check_every = self.check_every;
     }
 
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {

@@ -57,10 +57,10 @@ impl Mirror<'_> {
         self.act().await?;
         let erased = self.erased.clone();
         self.check_follower().await?;
-        let before = View::read(&self.ends[1], &[]).await?;
+        let before = View::read(&self.ends[1], &[], &self.unread).await?;
         self.note("the second site is rolled back");
         self.pair.second.restore(image)?;
-        let after = View::read(&self.ends[1], &[]).await?;
+        let after = View::read(&self.ends[1], &[], &self.unread).await?;
         let undone = before.diff(&after).into_iter().map(|it| it.question);
         let has_led = self.leader == 1;
         self.causes.rolled_back.extend(undone.filter(|it| match it {

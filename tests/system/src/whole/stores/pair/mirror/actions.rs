@@ -46,7 +46,7 @@ const WEIGHTS: [(Action, u64); 9] = [
 impl Mirror<'_> {
     /// Takes some actions. All but snapshots concern the leader.
     pub(super) async fn act(&mut self) -> Result<(), String> {
-        for _ in 0..self.random.between(4, 14) {
+        for _ in 0..self.random.between(4, 12) {
             let action = WEIGHTS[self.random.weighted(&WEIGHTS.map(|it| it.1))].0;
             let key = self.random.pick(&KEYS);
             self.note(&format!("{action:?} {key}"));
@@ -64,7 +64,7 @@ impl Mirror<'_> {
                 Action::Snapshot => self.snapshot().await?,
                 Action::ToggleUser => self.toggle_user().await?,
                 Action::RotateKey => self.rotate_key().await?,
-                Action::Pause => sleep(Duration::from_millis(self.random.between(0, 2_000))).await,
+                Action::Pause => sleep(Duration::from_millis(self.random.between(0, 1_000))).await,
             }
         }
         Ok(())

@@ -31,6 +31,10 @@ impl Causes {
         self.features.contains(&Feature::Lifecycle) && EXPIRING.iter().any(|it| key.starts_with(it))
     }
 
+    pub(super) fn may_expire_current(&self, key: &str) -> bool {
+        self.may_expire(key) && key.starts_with(BRIEF)
+    }
+
     /// `None`: nothing explains it.
     pub(super) fn explain(&self, difference: &Difference, views: [&View; 2]) -> Option<Exemption> {
         let Difference { question, answers } = difference;
@@ -76,22 +80,22 @@ impl Causes {
 
     /// A key shows something else only if one site lacks the other's newest version, and each such version needs its cause.
     fn explain_current(&self, key: &str, views: [&View; 2]) -> Option<Exemption> {
-        let mut cause = self.may_expire(key).then_some(Exemption::RulesRunApart);
+        let mut cause = self
+            .may_expire_current(key)
+            .then_some(Exemption::RulesRunApart);
         for id in views.iter().filter_map(|it| it.history(key).last()) {
             let name = (key.to_owned(), id.clone());
-            if !views.iter().all(|it| it.has(&name)) {
-                cause = Some(self.explain_shown(&name)?);
+            if views.iter().all(|it| it.has(&name)) {
+                continue;
             }
+            cause = match self.explain_absence(&name)? {
+                // A rule for older versions has removed it only if something else lies above it.
+                Exemption::RulesRunApart => cause,
+                Exemption::OlderCopyKept => Some(Exemption::KeptCopyShows),
+                other => Some(other),
+            };
         }
         cause
-    }
-
-    /// Why only one site has a version that is the newest there.
-    pub(super) fn explain_shown(&self, name: &VersionName) -> Option<Exemption> {
-        match self.explain_absence(name)? {
-            Exemption::OlderCopyKept => Some(Exemption::KeptCopyShows),
-            cause => Some(cause),
-        }
     }
 
     /// Why only one site has a version.

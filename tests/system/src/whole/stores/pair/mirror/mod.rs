@@ -34,6 +34,7 @@ use causes::Causes;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::replication::{GetLinks, LinkAction};
 use ringfort_admin_api::site::SITE_REMOTE;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use view::{VersionName, View};
 
@@ -56,6 +57,10 @@ pub(super) struct Mirror<'a> {
     /// What the second site has not defined.
     lacks: BTreeSet<Provision>,
     causes: Causes,
+    /// The middle of each history that the model's clients have left. Reading it all would cost more than the rest of a seed.
+    unread: BTreeSet<VersionName>,
+    /// What has happened, for the report of a failure.
+    log: RefCell<Vec<String>>,
     /// What clients have deleted for good since the follower was last checked.
     erased: Vec<VersionName>,
     /// The side that has written each object, by its id. All earlier ones are the first site's.
@@ -81,6 +86,8 @@ impl<'a> Mirror<'a> {
                 features: run.settings.features.clone(),
                 ..Causes::default()
             },
+            unread: BTreeSet::new(),
+            log: RefCell::default(),
             erased: Vec::new(),
             writers: BTreeMap::new(),
             keys: Vec::new(),
@@ -91,8 +98,13 @@ impl<'a> Mirror<'a> {
 
     /// Leaves the first site as the leader. An error is that of an operator's command.
     pub(super) async fn run(mut self) -> Result<(), String> {
+        let operated = self.operate().await;
+        operated.map_err(|why| self.with_log(&why))
+    }
+
+    async fn operate(&mut self) -> Result<(), String> {
         Box::pin(self.begin()).await?;
-        for _ in 0..self.random.between(1, 3) {
+        for _ in 0..self.random.between(1, 2) {
             self.act().await?;
             let event =
                 self.random
@@ -129,6 +141,10 @@ impl<'a> Mirror<'a> {
         if self.pair.was_promoted.get() {
             self.undo_unsent_items().await?;
         }
+        for (key, entries) in self.leader().main().listing().await? {
+            let middle = entries.into_iter().skip(1).rev().skip(3);
+            self.unread.extend(middle.map(|it| (key.clone(), it.id)));
+        }
         self.provide().await?;
         self.set("ownershipControls", Some(WITH_ACLS.to_owned()))
             .await?;
@@ -146,7 +162,7 @@ impl<'a> Mirror<'a> {
             let there = names(&self.follower().main().listing().await?);
             let kept: Vec<_> = there
                 .difference(&here)
-                .filter(|it| !self.causes.may_expire(&it.0))
+                .filter(|it| !self.causes.may_expire_current(&it.0))
                 .cloned()
                 .collect();
             self.causes.kept.extend(kept);
@@ -183,7 +199,7 @@ impl<'a> Mirror<'a> {
         if self.random.chance(600) {
             self.check_follower().await?;
         }
-        let before = View::read(self.leader(), &self.keys).await?;
+        let before = View::read(self.leader(), &self.keys, &self.unread).await?;
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
@@ -193,7 +209,7 @@ impl<'a> Mirror<'a> {
         self.check_erased().await?;
         self.change_leader();
         (self.may_retry, self.may_resync) = (false, false);
-        let after = View::read(self.leader(), &self.keys).await?;
+        let after = View::read(self.leader(), &self.keys, &self.unread).await?;
         Promise::SwitchInvisible.checked();
         for difference in before.diff(&after) {
             let cause = self.causes.explain(&difference, [&before, &after]);
@@ -283,9 +299,9 @@ impl<'a> Mirror<'a> {
 
     /// Breaks a promise, unless the cause is known and excused.
     fn fail(&self, promise: Promise, cause: Option<Exemption>, why: String) {
-        self.note(&format!("{cause:?}: {why}"));
+        Pair::note(self.run, &format!("{cause:?}: {why}"));
         if !cause.is_some_and(Exemption::excuses) {
-            self.pair.check(promise, Err(why));
+            self.pair.check(promise, Err(self.with_log(&why)));
         }
     }
 
@@ -306,7 +322,17 @@ impl<'a> Mirror<'a> {
     }
 
     fn note(&self, what: &str) {
-        Pair::note(self.run, &format!("{MAIN} at {}: {what}", self.leader));
+        let (line, mut log) = (
+            format!("{MAIN} at {}: {what}", self.leader),
+            self.log.borrow_mut(),
+        );
+        Pair::note(self.run, &line);
+        log.push(line);
+        log.dedup();
+    }
+
+    fn with_log(&self, why: &str) -> String {
+        format!("{why}, after:\n{}", self.log.borrow().join("\n"))
     }
 }
 

@@ -4,6 +4,7 @@ use super::super::ends::End;
 use super::identities;
 use crate::clients::client::Answer;
 use crate::clients::cluster::AccessKey;
+use crate::clients::document::Element;
 use crate::model::digest::md5_base64;
 use crate::whole::objects::MAIN;
 use crate::whole::stores::contents::{BucketClient, Entry};
@@ -73,7 +74,7 @@ impl Aspect {
             "x-amz-tagging-count" => Self::Tags,
             "x-amz-object-lock-mode" | "x-amz-object-lock-retain-until-date" => Self::Retention,
             "x-amz-object-lock-legal-hold" => Self::Hold,
-            "x-amz-storage-class" | "x-amz-restore" => Self::Place,
+            "x-amz-storage-class" | "x-amz-restore" | "x-ringfort-tier" => Self::Place,
             "x-amz-expiration" => Self::Expiry,
             _ if name.starts_with("x-amz-server-side-encryption") => Self::Encryption,
             _ => Self::Content,
@@ -98,8 +99,12 @@ pub(super) struct Difference {
 }
 
 impl View {
-    /// Reads the main bucket and the identities. `keys`: all that users have ever had.
-    pub(super) async fn read(end: &End, keys: &[AccessKey]) -> Result<Self, String> {
+    /// Reads the main bucket and the identities. `keys`: all that users have ever had. `unread`: versions that are only listed.
+    pub(super) async fn read(
+        end: &End,
+        keys: &[AccessKey],
+        unread: &BTreeSet<VersionName>,
+    ) -> Result<Self, String> {
         let (mut view, mut bucket) = (Self::default(), end.main());
         for setting in SETTINGS {
             let answer = bucket.read("", &[(setting, "")]).await?;
@@ -112,7 +117,7 @@ impl View {
                 view.add(Question::Current(key.clone()), id);
             }
             for entry in entries {
-                view.read_version(&mut bucket, &key, entry).await?;
+                view.read_version(&mut bucket, &key, entry, unread).await?;
             }
         }
         view.add(
@@ -136,13 +141,16 @@ impl View {
         bucket: &mut BucketClient,
         key: &str,
         entry: Entry,
+        unread: &BTreeSet<VersionName>,
     ) -> Result<(), String> {
         let (name, id) = (
             (key.to_owned(), entry.id.clone()),
             ("versionId", entry.id.as_str()),
         );
         let mut facts = vec![(Aspect::Listed, entry.modified.clone())];
-        if entry.object.is_some() {
+        if entry.object.is_none() {
+            facts.push((Aspect::Listed, "delete marker".to_owned()));
+        } else if !unread.contains(&name) {
             let object = bucket.read(key, &[id]).await?;
             if object.header("x-amz-tagging-count").is_some() {
                 facts.push((
@@ -164,8 +172,6 @@ impl View {
             if object.header("x-amz-replication-status") == Some("REPLICA") {
                 self.replicas.insert(name.clone());
             }
-        } else {
-            facts.push((Aspect::Listed, "delete marker".to_owned()));
         }
         facts.sort();
         for (aspect, fact) in facts {
@@ -227,10 +233,18 @@ impl View {
 }
 
 fn document(answer: &Answer) -> String {
-    match answer.status().is_success() {
-        true => String::from_utf8_lossy(&answer.body).into_owned(),
-        false => outcome(answer),
+    match Element::parse(&answer.body) {
+        _ if !answer.status().is_success() => outcome(answer),
+        Ok(root) => canonical(root),
+        Err(_) => String::from_utf8_lossy(&answer.body).into_owned(),
     }
+}
+
+/// As SDKs read XML: only elements of one name have an order.
+fn canonical(mut element: Element) -> String {
+    element.children.sort_by(|a, b| a.name.cmp(&b.name));
+    let children: String = element.children.into_iter().map(canonical).collect();
+    format!("{}({}{children})", element.name, element.text)
 }
 
 fn outcome(answer: &Answer) -> String {
