@@ -56,9 +56,10 @@ impl Stage<'_> {
         let full = self.any_machine();
         self.fill_disk(full, 47);
         sleep(POLL_EVERY).await;
-        for _ in 0..4 {
+        // The small ones lie in their rows, which a later read has to repair.
+        for bytes in [1_500, 4_000, 4_000, 9_500, 800, 800, 800, 800] {
             // Writes that need the full disk are refused, which breaks no promise.
-            if let Err(why) = self.write(&[]).await
+            if let Err(why) = self.write_bytes(bytes, &[]).await
                 && !is_unavailable(&why)
             {
                 return Err(why);

@@ -148,9 +148,17 @@ impl<'a> Stage<'a> {
 
     /// Writes an object of one to three chunks, once.
     pub(super) async fn write(&mut self, headers: &[(&str, &str)]) -> Result<(), String> {
+        let bytes = self.random.pick(&[1_500, 4_000, 9_500]);
+        self.write_bytes(bytes, headers).await
+    }
+
+    pub(super) async fn write_bytes(
+        &mut self,
+        bytes: usize,
+        headers: &[(&str, &str)],
+    ) -> Result<(), String> {
         self.written += 1;
         let path = format!("/{BUCKET}/{}", self.written);
-        let bytes = self.random.pick(&[1_500, 4_000, 9_500]);
         let put = Request {
             headers,
             body: body::of(&body::id(&path, bytes)).unwrap_or_default(),
