@@ -2,7 +2,8 @@
 //! operations into few seconds, and wait for only one ending.
 
 use super::feature::{self, Feature};
-use super::settings::{Bias, Settings};
+use super::settings::{Bias, SHORT_ORPHAN_AGE, Settings};
+use super::theme::Theme;
 use crate::random::{Random, mix};
 use std::time::Duration;
 
@@ -52,6 +53,9 @@ pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
     settings.operations = bias.operations.unwrap_or(if is_short { 0 } else { drawn });
     settings.lasts = settings.lasts.max(TIME_PER_OPERATION * settings.operations);
     settings.limits.grow(settings.scale());
+    if !is_slow && settings.theme != Theme::NarrowLinks {
+        settings.limits.garbage.orphan_age = SHORT_ORPHAN_AGE;
+    }
     settings.ending = if is_slow {
         Ending::Both
     } else if tests_health && !settings.features.is_empty() {

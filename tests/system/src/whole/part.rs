@@ -193,6 +193,10 @@ impl Parts {
         Ok(())
     }
 
+    pub(super) fn has_lone_disruption(&self) -> bool {
+        self.0.iter().any(|it| it.disrupts_alone())
+    }
+
     pub(super) async fn disrupt(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
         if let Some(part) = self.0.iter().find(|it| it.disrupts_alone()) {
             return part.disrupt(run, report).await;

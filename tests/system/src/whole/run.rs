@@ -192,8 +192,17 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
         return Ok(());
     }
     trace.begin("disruptions");
+    let closes = match settings.ending {
+        Ending::Health => false,
+        Ending::Closing => !parts.has_lone_disruption(),
+        Ending::Both => true,
+    };
+    if !closes {
+        // The workloads and their checks have met the short pages, which make every job's listing many calls.
+        cluster.world.network.limit_pages(None);
+    }
     parts.disrupt(run, report).await?;
-    if settings.ending == Ending::Health || !report.violations.is_empty() {
+    if !closes || !report.violations.is_empty() {
         return Ok(());
     }
     Box::pin(close(cluster, &clients, settings, report)).await?;

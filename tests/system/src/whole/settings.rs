@@ -54,6 +54,8 @@ const WITH_FEATURES: u64 = 0x7769_7468;
 const CLASSES: u64 = 0x63_6c61_7373;
 /// The storage class that clients use in seeds that define it.
 pub const CLASS: &str = "REDUCED_REDUNDANCY";
+/// A cluster is at rest only when its orphans are gone. Rewrites renew theirs after 15 s.
+pub(super) const SHORT_ORPHAN_AGE: Duration = Duration::from_secs(16);
 /// The length of a day for lifecycle rules, in seeds with versions.
 pub const LIFECYCLE_DAY: Duration = Duration::from_secs(2);
 
@@ -268,13 +270,11 @@ impl Settings {
         ) {
             (self.has_versions, self.contested_keys) = (false, 0);
         }
-        // Idle time costs as much as work, and a cluster is at rest only when its orphans are gone. Rewrites renew theirs after 15 s.
         let garbage = &mut self.limits.garbage;
-        garbage.orphan_age = Duration::from_secs(if self.theme == Theme::NarrowLinks {
-            120
-        } else {
-            16
-        });
+        garbage.orphan_age = match self.theme {
+            Theme::NarrowLinks => Duration::from_secs(120),
+            _ => SHORT_ORPHAN_AGE,
+        };
         garbage.every = garbage.every.min(Duration::from_secs(2));
         if self.theme != Theme::OlderVersions {
             self.versions_pause_ms = self.versions_pause_ms.max(250);
