@@ -72,11 +72,17 @@ impl Feeds {
         let survey = self.recent_survey().await;
         let published_before_ms = survey.and_then(|it| it.published_before_ms(bucket.reference));
         let log = self.catalog().feed_log(bucket.reference.id);
-        let (first, end) = (log.first().await?, log.end(0).await?);
-        let mut subscriptions = Vec::new();
+        let mut cursors = Vec::new();
         for subscription in &bucket.feed.subscriptions {
             let stored = log.progress(&subscription.name).await?;
-            let progress = progress_of(subscription, stored.record.as_ref());
+            cursors.push(progress_of(subscription, stored.record.as_ref()));
+        }
+        // The log ends at or after every cursor, so an idle one needs no search.
+        let of_era = cursors.iter().filter(|it| it.next.era == log.era());
+        let known = of_era.map(|it| it.next.batch).max().unwrap_or(0);
+        let (first, end) = (log.first().await?, log.end(known).await?);
+        let mut subscriptions = Vec::new();
+        for (subscription, progress) in bucket.feed.subscriptions.iter().zip(cursors) {
             let mut status = self
                 .look_ahead(&log, bucket, &subscription.name, &progress)
                 .await?;
