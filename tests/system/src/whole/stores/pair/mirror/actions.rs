@@ -208,7 +208,7 @@ impl Mirror<'_> {
                 "notification",
                 2 * u64::from(self.leader_has(Provision::Target)),
             ),
-            ("lifecycle", 4 * u64::from(has_rules)),
+            ("lifecycle", 8 * u64::from(has_rules)),
             ("object-lock", 2 * u64::from(self.has(Feature::Locks))),
             ("tagging", 1),
             ("cors", 1),

@@ -6,7 +6,7 @@ use crate::clients::cluster::AccessKey;
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
 };
-use ringfort_admin_api::message::{CreateKey, DeleteKey, KeyRole, PostKey};
+use ringfort_admin_api::message::{CreateKey, DeleteKey, GetKeys, KeyRole, PostKey};
 
 const ACCOUNT: &str = "root";
 const USER: &str = "ann";
@@ -44,7 +44,11 @@ impl Mirror<'_> {
     /// The user keeps one older key.
     pub(super) async fn rotate_key(&mut self) -> Result<(), String> {
         let leader = self.leader();
-        for id in user(leader).await?.access_keys.iter().skip(1) {
+        let keys = leader.admins.insist(|| GetKeys {}).await?.keys;
+        let own = keys
+            .into_iter()
+            .filter(|it| it.user.as_deref() == Some(USER));
+        for id in own.skip(1).map(|it| it.access_key) {
             leader
                 .admins
                 .insist(|| DeleteKey { id: id.clone() })

@@ -155,17 +155,13 @@ impl<'a> Mirror<'a> {
             self.pair.put_site(self.leader(), None).await?;
         }
         self.is_following = true;
-        self.check_follower().await?;
+        self.catch_up().await?;
+        self.check_erased().await?;
         if !self.pair.sends_deletions.get() {
-            // The model's clients have deleted these.
+            // The model's clients and rules have deleted these.
             let here = names(&self.leader().main().listing().await?);
             let there = names(&self.follower().main().listing().await?);
-            let kept: Vec<_> = there
-                .difference(&here)
-                .filter(|it| !self.causes.may_expire_current(&it.0))
-                .cloned()
-                .collect();
-            self.causes.kept.extend(kept);
+            self.causes.kept.extend(there.difference(&here).cloned());
         }
         if self.random.chance(500) {
             self.act().await?;
@@ -196,16 +192,18 @@ impl<'a> Mirror<'a> {
     /// `ringfort replication failover --all`, between two views.
     async fn switch(&mut self) -> Result<(), String> {
         // Otherwise the switch itself has to send the last changes.
-        if self.random.chance(600) {
+        if self.random.chance(300) {
             self.check_follower().await?;
         }
         let before = View::read(self.leader(), &self.keys, &self.unread).await?;
+        let here = self.leader().main().listing().await?;
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
         })
         .await?;
+        self.check_expired(&here).await?;
         self.check_erased().await?;
         self.change_leader();
         (self.may_retry, self.may_resync) = (false, false);
@@ -228,35 +226,40 @@ impl<'a> Mirror<'a> {
         }
     }
 
-    /// Once it has caught up, the follower shows no object that had expired at the leader.
     async fn check_follower(&mut self) -> Result<(), String> {
         let here = self.leader().main().listing().await?;
         self.catch_up().await?;
-        self.check_erased().await?;
+        self.check_expired(&here).await?;
+        self.check_erased().await
+    }
+
+    /// A follower that has caught up shows no object that had expired when the leader held `here`.
+    async fn check_expired(&self, here: &Contents) -> Result<(), String> {
         for (key, mut entries) in self.follower().main().listing().await? {
-            let newest = here.get(&key).and_then(|it| it.last());
-            let (Some(marker), Some(shown)) =
-                (newest.filter(|it| it.object.is_none()), entries.pop())
-            else {
+            let marker = here.get(&key).and_then(|it| it.last());
+            if !self.causes.may_expire_current(&key) || marker.is_some_and(|it| it.object.is_some())
+            {
+                continue;
+            }
+            Promise::FollowerMirrors.checked();
+            let Some(shown) = entries.pop().filter(|it| it.object.is_some()) else {
                 continue;
             };
-            Promise::FollowerMirrors.checked();
-            let is_covered = here[&key]
-                .iter()
-                .rev()
-                .nth(1)
-                .is_some_and(|it| it.id == shown.id);
-            let lacked = self
-                .causes
-                .explain_absence(&(key.clone(), marker.id.clone()));
-            if shown.object.is_some() && is_covered && lacked == Some(Exemption::RulesRunApart) {
+            // The views around the next switch judge what has another cause.
+            let mut involved = marker
+                .into_iter()
+                .chain([&shown])
+                .map(|it| (key.clone(), it.id.clone()));
+            if involved.all(|it| self.causes.explain_absence(&it) == Some(Exemption::RulesRunApart))
+            {
                 let cause = (self.writer_of(&shown.id) != self.leader)
                     .then_some(Exemption::ExpiryStaysAtLeader);
-                self.fail(
-                    Promise::FollowerMirrors,
-                    cause,
-                    format!("{key} {} has expired only at the leader", shown.id),
+                let why = format!(
+                    "{key} {} has expired only at the leader, which has {:?}",
+                    shown.id,
+                    here.get(&key)
                 );
+                self.fail(Promise::FollowerMirrors, cause, why);
             }
         }
         Ok(())
