@@ -71,6 +71,8 @@ exemptions! {
     RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
+    CopyUnconfirmedAtOldLevel: StoreReportClears, Design, "below level 4, checks of a copy keep no record, so the report never confirms it";
+    LateVersionAtOldLevel: ForeignStays, Design, "below level 4, a Ringfort puts a late version on top";
     LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";
     LostHistoryNotRefilled: ReplicaComplete, Design, "only a Ringfort, from feature level 4 on, takes a lost version below a newer one";
     ExpiryStaysLocal: ReplicaComplete, Design, "what lifecycle rules remove stays at the destination";

@@ -318,6 +318,11 @@ impl Replication {
             }
             let compared = self.compare(run, &link.bucket).await;
             report.check(Promise::ReplicaComplete, compared);
+            if run.settings.final_level() < Level(4)
+                && Exemption::CopyUnconfirmedAtOldLevel.excuses()
+            {
+                continue;
+            }
             let subject = subject_of(link);
             let confirmed =
                 checker.await_confirmed(ClaimKind::RemoteCopy, &subject, commands::PATIENCE);
@@ -377,7 +382,9 @@ impl Replication {
             if entries.last().is_none_or(|it| it.id != live) {
                 let is_ahead = run.cluster.has_late_garbage.load(Ordering::Relaxed)
                     && date(&unsent) >= date(&live);
-                let is_excused = is_ahead && Exemption::WriteDatedAhead.excuses();
+                let is_old = self.rule.is_exact && run.settings.final_level() < Level(4);
+                let is_excused = is_ahead && Exemption::WriteDatedAhead.excuses()
+                    || is_old && Exemption::LateVersionAtOldLevel.excuses();
                 return Ok(is_excused
                     .then_some(())
                     .ok_or(format!("{live} is covered: {entries:?}")));
