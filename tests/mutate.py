@@ -11,7 +11,7 @@
     "gateway/s3 route::tests::NAME"                       a test of a crate's library, or of one of its test programs
     "rows 2000", "clusters 3000"                          one of so many seeds of a protocol simulation
     "whole 12 LocksHold --features Versions,Locks"        one of so many seeds of `simulate --whole`, with these flags,
-                                                          must break this promise of whole/promise.rs
+                                                          must break this promise of whole/promise.rs; `any` if the schedule decides which
 
 All of them are made at once in a copy of the sources under target/, each behind a switch that an environment variable
 turns on: one build is enough. A check has seen a mutation if it fails with the switch on and passes with it off.
@@ -59,6 +59,7 @@ PINNING = {"the_bytes_are_pinned": "pin!", "the_json_is_pinned": "pin_json!"}
 
 SIMULATOR = "tests/system/simulate"
 WHOLE = "whole"
+ANY_PROMISE = "any"
 PROMISES = ROOT / "tests/system/src/whole/promise.rs"
 # By the first word of `caught_by`: arguments of the simulator, and how many seeds it runs at a time.
 PROTOCOLS = {"rows": ([], 100), "clusters": (["--cluster"], 20)}
@@ -139,7 +140,7 @@ def edit(mutations):
         for program, test, *_ in checks_of(one):
             if program not in SIMULATIONS and not has_test(program, test):
                 wrong.append(f"{name}: {program} has no test {test}")
-        wrong += [f"{name}: no promise is called {promise}" for promise in sorted(promises_of(one)) if promise not in promises()]
+        wrong += [f"{name}: no promise is called {promise}" for promise in sorted(promises_of(one) - {ANY_PROMISE, *promises()})]
     names = [one["name"] for one in mutations]
     wrong += [f"{name}: two mutations have this name" for name in sorted(set(names)) if names.count(name) > 1]
     return texts, wrong
@@ -248,10 +249,10 @@ def look_at_whole(simulator: str, mutation: str, seeds: str, promise: str, *flag
     others: set[str] = set()
     for seed in range(int(seeds)):
         broken = broken_promises(simulator, flags, seed, mutation) or set()
-        if promise in broken:
+        if promise in broken or (broken and promise == ANY_PROMISE):
             if broken_promises(simulator, flags, seed, None) != set():
                 return f"NOT CAUGHT: seed {seed} is broken without it too"
-            return f"{promise}, after {seed + 1} seeds"
+            return f"{', '.join(sorted(broken))}, after {seed + 1} seeds"
         others |= broken
     return f"NOT CAUGHT: {seeds} seeds keep {promise}, and break {', '.join(sorted(others)) or 'nothing'}"
 
