@@ -128,7 +128,11 @@ impl Mirror<'_> {
         if let Some(name) = self.draw_version(key).await?
             && self.change(Method::DELETE, &name, "", "").await?
         {
-            self.erased.push(name);
+            if self.pair.sends_deletions.get() {
+                self.erased.push(name);
+            } else {
+                self.causes.kept.insert(name);
+            }
         }
         Ok(())
     }

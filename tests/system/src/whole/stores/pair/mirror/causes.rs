@@ -63,7 +63,7 @@ impl Causes {
             }
             Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
             Aspect::Acl => mentions("AllUsers").then_some(Exemption::AclStaysBehind),
-            Aspect::Encryption if only?.replicas.contains(name) => {
+            Aspect::Encryption if only.is_some_and(|it| it.replicas.contains(name)) => {
                 Some(Exemption::ReplicaEncrypted)
             }
             Aspect::Encryption => self

@@ -1,8 +1,9 @@
 //! Waits for the follower. An operator removes an obstacle only if it is known what has put it there.
 
 use super::super::ends::End;
-use super::Mirror;
 use super::provisions::Provision;
+use super::view::VersionName;
+use super::{Mirror, names};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
@@ -72,17 +73,14 @@ impl Mirror<'_> {
             && !link.is_mending()
         {
             faults = self.faults(&link).await?;
-            let has_expired = |it: &Difference| {
-                it.kind == DifferenceKind::Missing && self.causes.may_expire(&it.key)
-            };
-            let mut missing = faults
-                .iter()
-                .filter(|it| it.kind == DifferenceKind::Missing)
-                .peekable();
-            let is_by_rules = missing.peek().is_some() && missing.all(has_expired);
-            if self.may_resync || is_by_rules && Exemption::RulesRunApart.excuses() {
-                self.leader()
-                    .admins
+            let causes = self.explain_faults(&faults).await?.unwrap_or_default();
+            let is_explained = !causes.is_empty() && causes.into_iter().all(Exemption::excuses);
+            let admins = &self.leader().admins;
+            if is_explained {
+                admins.accept_faults(&link).await?;
+            }
+            if is_explained || self.may_resync {
+                admins
                     .change_link_to(MAIN, SITE_REMOTE, LinkAction::Resync)
                     .await?;
             }
@@ -113,6 +111,20 @@ impl Mirror<'_> {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Why the follower lacks versions of these keys, or has covered them. `None`: it lacks one for no known reason.
+    async fn explain_faults(
+        &self,
+        faults: &[Difference],
+    ) -> Result<Option<Vec<Exemption>>, String> {
+        let here = names(&self.leader().main().listing().await?);
+        let there = names(&self.follower().main().listing().await?);
+        let is_faulty = |name: &&VersionName| faults.iter().any(|it| it.key == name.0);
+        let explain = |name: &VersionName| self.causes.explain_absence(name);
+        let lacking = here.difference(&there).filter(is_faulty).map(explain);
+        let covering = there.difference(&here).filter(is_faulty).map(explain);
+        Ok(lacking.chain(covering.filter(Option::is_some)).collect())
     }
 
     /// `replication compare`.
