@@ -7,7 +7,7 @@ test.each([
   ["give it up with `ringfort layout apply --out n$&`", "give it up with “Give up” on n$&"],
   ["AMQP needs --user and --password-file", "AMQP needs “User” and “Password”"],
   ["finish with `--allow-public 1a2b`", "finish with `1a2b` in “Codes that allow public access”"],
-  ["it exists: add --replace to change it", "it exists: select “Replace” to change it"],
+  ["it exists: add --replace to change it", "it exists: select “Replace” in its menu to change it"],
   ["or repeat `ringfort tier create GLACIER` with --replace", "or use “Replace” in the tier’s menu"],
   ["the token is wrong: give --admin-token, or RINGFORT_ADMIN_TOKEN", "the token is wrong"],
   ["ask a node (--admin-endpoint is its --admin-listen)", "ask a node"],
@@ -31,4 +31,5 @@ test("the code of a refusal decides what a flag means, whatever the sentence", (
     expect(inConsoleTerms(message, "KmsKeyInUse")).toContain("“Retire it even if something needs it”");
     expect(inConsoleTerms(message, "TierInUse")).toBe(message);
   }
+  expect(inConsoleTerms("with --user bob", "EntityAlreadyExists")).toBe("with “Create key” on the page of bob");
 });

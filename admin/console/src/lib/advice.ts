@@ -46,6 +46,7 @@ const COMMANDS: [pattern: string, place: string][] = [
     "“Replace” in the remote’s menu, with “Let rules delete versions there for good”",
   ],
   ["(target|tier|remote) create (?:\\S+ )?--replace", "“Replace” in the $1’s menu"],
+  ["--replace$", "“Replace” in its menu"],
   ["target create$", control("Create target", "Event targets")],
   ["target list", "the Event targets page"],
   ["tier list", "the Tiers page"],
@@ -97,7 +98,6 @@ const FLAGS: Record<string, string> = {
   "--password-file": "Password",
   "--prefix": "Folder in it",
   "--rate": "Most to read per second",
-  "--replace": "Replace",
   "--routing-key": "Routing key",
   "--sasl-mechanism": "Password check",
   "--skip-gateway-check": "Rotate even if a gateway lacks the new key",
@@ -112,6 +112,7 @@ const FLAGS: Record<string, string> = {
 /** What a flag or command means in a refusal with this code, or in a message that names this command. The first match wins. */
 const IN_CONTEXT: [context: string, name: string, place: string][] = [
   ["KmsKeyInUse", "--force", "“Retire it even if something needs it”"],
+  ["EntityAlreadyExists", "--user", "“Create key” on the page of"],
   ["kms rotate", "--force", "“The current generation is lost for good”"],
   ["NoSuchImport", "import start", "the Moving in page"],
   ["rewrite relocate", "layout show", "the Redundancy page"],
@@ -131,7 +132,8 @@ export function inConsoleTerms(message: string, code = ""): string {
     const name: string = flag || command.replace(/^ringfort /, "") + option;
     const label = Object.hasOwn(FLAGS, name) && `“${FLAGS[name]}”`;
     // Any other single word between backticks is a name.
-    const place = meanings.find((it) => it[1] === name)?.[2] || label || (command.includes(" ") && placeOf(name));
+    const isAdvice = flag || command.includes(" ");
+    const place = meanings.find((it) => it[1] === name)?.[2] || label || (isAdvice && placeOf(name));
     if (!place) return token;
     const advice: string = verb ? `${flag ? "select" : "use"} ${place}` : place;
     return verb === "Run " || text.endsWith(". ", at) ? advice.replace(/^./, (it) => it.toUpperCase()) : advice;
