@@ -30,7 +30,7 @@ def extract(to: Path, *flags: object, code: int = 0) -> dict[str, Any]:
     lines = [json.loads(line) for line in (to / "report.jsonl").read_bytes().splitlines()]
     assert lines[-1]["is_complete"] == (code == 0)
     objects = [it for it in lines if it["type"] == "object" and it["status"] != "delete-marker"]
-    assert {it for it in to.glob("*/**/*") if it.is_file()} == {to / it["path"] for it in objects if it["path"]}
+    assert {it for it in to.glob("[!.]*/**/*") if it.is_file()} == {to / it["path"] for it in objects if it["path"]}
     return {"{bucket}/{key}/{version_id}".format(**it): it | {"sha256": it["path"] and sha256(to / it["path"])} for it in objects}
 
 

@@ -45,7 +45,7 @@ pub struct Source {
 /// What to extract, and where to.
 #[derive(Clone, Debug, Default)]
 pub struct ExtractOptions {
-    /// An empty folder, a new one, or that of an earlier run.
+    /// An empty folder, a new one, or that of an earlier run on the same disks.
     pub to: PathBuf,
     /// Names or ids of buckets. None means all.
     pub buckets: Vec<String>,
@@ -81,7 +81,7 @@ pub async fn extract(
     observe: &mut dyn FnMut(Event<'_>),
 ) -> Result<Summary, ExtractError> {
     let logs = scan::open(sources)?;
-    let folder = TargetFolder::open(&options.to)?;
+    let folder = TargetFolder::open(&options.to, scan::contents(&logs))?;
     // Its lock also keeps a second run out of the folder.
     let mut writer = IndexWriter::open(&folder.index_path(), scan::fingerprint(&logs))?;
     let mut target = Target::begin(&folder, options.skips_syncs, observe)?;

@@ -3,6 +3,8 @@
 //! No path leaves its folder, and no two keys share one. A `%` in a key is escaped, so every other use of it is ours: `%XX` is a
 //! byte, `%` alone an empty name, and `%file`, `%v` and `%~` begin suffixes.
 
+/// The folders that paths begin with.
+pub(crate) const ROOTS: [&str; 3] = ["objects", "versions", "uncertain"];
 /// The limit of most file systems.
 const NAME_BYTES_MAX: usize = 255;
 const HASH_DIGITS: usize = 32;
@@ -21,11 +23,12 @@ pub(crate) enum FileKind<'a> {
 }
 
 pub(crate) fn path(bucket: &str, key: &str, kind: FileKind<'_>) -> String {
+    let [objects, versions, uncertain] = ROOTS;
     let (root, suffix) = match kind {
-        FileKind::Current => ("objects", String::new()),
-        FileKind::CurrentBesideFolder => ("objects", "%file".to_owned()),
-        FileKind::Version(id) => ("versions", format!("%v{}", escape(id))),
-        FileKind::Uncertain(id) => ("uncertain", format!("%v{}", escape(id))),
+        FileKind::Current => (objects, String::new()),
+        FileKind::CurrentBesideFolder => (objects, "%file".to_owned()),
+        FileKind::Version(id) => (versions, format!("%v{}", escape(id))),
+        FileKind::Uncertain(id) => (uncertain, format!("%v{}", escape(id))),
     };
     let mut names: Vec<String> = [root, bucket]
         .into_iter()

@@ -7,6 +7,7 @@ use crate::target::Target;
 use crate::{Event, Source};
 use ringfort_engine::salvage::{LogItem, LogReader};
 use ringfort_types::extensions::encode;
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 /// An interruption loses the work of at most so many.
@@ -16,6 +17,7 @@ const INDEX_FILE: &str = "index.redb";
 /// A disk's log, and its name in messages.
 pub(crate) struct Log {
     name: String,
+    digest: [u8; 32],
     pub(crate) reader: LogReader,
     pub(crate) segments: Vec<u64>,
 }
@@ -60,6 +62,7 @@ pub(crate) fn open(sources: &[Source]) -> Result<Vec<Log>> {
         let segments = reader.segments();
         logs.push(Log {
             name,
+            digest: digest(&reader, &segments),
             reader,
             segments,
         });
@@ -67,23 +70,25 @@ pub(crate) fn open(sources: &[Source]) -> Result<Vec<Log>> {
     Ok(logs)
 }
 
-/// Changes with the release, the choice of disks, and whatever a node or a copy adds to them.
+/// Changes with the choice of disks, and with whatever a node or a copy adds to them. Not with their order or their paths.
+pub(crate) fn contents(logs: &[Log]) -> [u8; 32] {
+    let sorted: BTreeSet<_> = logs.iter().map(|it| it.digest).collect();
+    blake3::hash(&encode(&sorted)).into()
+}
+
+/// All that the scratch index depends on.
 pub(crate) fn fingerprint(logs: &[Log]) -> [u8; 32] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(env!("CARGO_PKG_VERSION").as_bytes());
-    for log in logs {
-        let synced = log.reader.synced().map(|it| (it.segment, it.offset));
-        hasher.update(&encode(&(
-            &log.name,
-            log.reader.ids(),
-            synced,
-            &log.segments,
-        )));
-        for segment in &log.segments {
-            hasher.update(&encode(&log.reader.file_len(*segment)));
-        }
-    }
-    hasher.finalize().into()
+    let named: Vec<_> = logs.iter().map(|it| (&it.name, it.digest)).collect();
+    blake3::hash(&encode(&(env!("CARGO_PKG_VERSION"), named))).into()
+}
+
+fn digest(reader: &LogReader, segments: &[u64]) -> [u8; 32] {
+    let synced = reader.synced().map(|it| (it.segment, it.offset));
+    let files: Vec<_> = segments
+        .iter()
+        .map(|it| (*it, reader.file_len(*it)))
+        .collect();
+    blake3::hash(&encode(&(reader.ids(), synced, files))).into()
 }
 
 pub(crate) fn run(logs: &[Log], index: &mut IndexWriter, target: &mut Target<'_>) -> Result<()> {

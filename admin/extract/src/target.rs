@@ -10,6 +10,7 @@
 
 use crate::Event;
 use crate::error::{ExtractError, Result, cannot_write};
+use crate::names::ROOTS;
 use crate::report::{self, Line, Object, Status, Summary};
 use ringfort_engine::disk::is_full;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -19,14 +20,19 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 const SCRATCH: &str = ".extract";
+const DISKS_FILE: &str = "disks";
 const BATCH_LINES: usize = 1_000;
 const BATCH_BYTES: u64 = 256 << 20;
 
-/// A folder that holds nothing but our work.
-pub(crate) struct TargetFolder(PathBuf);
+/// A folder that holds nothing but our work on one set of disks.
+pub(crate) struct TargetFolder {
+    root: PathBuf,
+    /// The digest of the disks, unless the folder has it already.
+    new_disks: Option<[u8; 32]>,
+}
 
 impl TargetFolder {
-    pub(crate) fn open(root: &Path) -> Result<Self> {
+    pub(crate) fn open(root: &Path, disks: [u8; 32]) -> Result<Self> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -43,11 +49,21 @@ impl TargetFolder {
             return Err(ExtractError::Invalid(why));
         }
         ensure_folder(&scratch).map_err(cannot_write(&scratch))?;
-        Ok(Self(root.to_owned()))
+        let has_same_disks = fs::read(scratch.join(DISKS_FILE)).is_ok_and(|it| it == disks);
+        if !has_same_disks && ROOTS.iter().any(|it| root.join(it).exists()) {
+            return Err(ExtractError::Invalid(format!(
+                "{} holds files from another set or state of disks, and these may have replaced or deleted some: give a new --to",
+                root.display()
+            )));
+        }
+        Ok(Self {
+            root: root.to_owned(),
+            new_disks: (!has_same_disks).then_some(disks),
+        })
     }
 
     pub(crate) fn index_path(&self) -> PathBuf {
-        self.0.join(SCRATCH).join("index")
+        self.root.join(SCRATCH).join("index")
     }
 
     pub(crate) fn remove_index(&self) -> Result<()> {
@@ -97,10 +113,13 @@ impl<'a> Target<'a> {
         skips_syncs: bool,
         observer: &'a mut dyn FnMut(Event<'_>),
     ) -> Result<Self> {
-        let root = folder.0.clone();
+        let root = folder.root.clone();
         let drafts = root.join(SCRATCH).join("drafts");
         let prepare = || {
             set_report_aside(&root)?;
+            if let Some(disks) = folder.new_disks {
+                fs::write(root.join(SCRATCH).join(DISKS_FILE), disks)?;
+            }
             if drafts.exists() {
                 fs::remove_dir_all(&drafts)?;
             }

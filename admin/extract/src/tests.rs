@@ -259,7 +259,7 @@ fn files_in(folder: &Path, prefix: &str) -> Vec<String> {
         let name = format!("{prefix}{}", entry.file_name().display());
         if entry.path().is_dir() {
             files.extend(files_in(&entry.path(), &format!("{name}/")));
-        } else if !name.starts_with("report") && name != ".extract/index" {
+        } else if !name.starts_with("report") && prefix != ".extract/" {
             files.push(format!(
                 "{name}={}",
                 fs::read_to_string(entry.path()).unwrap()

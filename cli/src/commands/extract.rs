@@ -21,7 +21,7 @@ pub(crate) struct ExtractArgs {
     /// A disk's folder, or the --data folder around it (repeatable). Give all that you have, from all nodes
     #[arg(long, required = true, value_name = "FOLDER", value_delimiter = ',')]
     disk: Vec<PathBuf>,
-    /// A new or empty folder for the files and the report. Give it again to continue
+    /// A new or empty folder for the files and the report. Give it again, with the same disks, to continue
     #[arg(long, value_name = "FOLDER")]
     to: PathBuf,
     /// Only this bucket (repeatable)
@@ -157,9 +157,9 @@ fn conclusion(summary: &Summary, options: &ExtractOptions) -> Vec<String> {
     )];
     #[rustfmt::skip]
     let gaps = [
-        ("Missing partitions", summary.missing_partitions, "Their objects are not even named: add the other disks"),
+        ("Missing partitions", summary.missing_partitions, "Their objects are not even named: add the other disks, with a new --to"),
         ("Damaged places", summary.damaged_places, "A hole may hide objects, overwrites and deletions, unless another disk has them"),
-        ("Lost objects", summary.lost, "Add any other disks or copies, even old ones"),
+        ("Lost objects", summary.lost, "Add any other disks or copies, even old ones, with a new --to"),
         ("Uncertain objects", summary.uncertain, "They may have been replaced or deleted, and go into the folder `uncertain`"),
         ("Locked objects", summary.locked, "Repeat the command with their keys"),
         ("Objects in tiers", summary.tiered, "`ringfort backup restore --tiered-objects` loads them from a metadata backup"),

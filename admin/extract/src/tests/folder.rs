@@ -29,13 +29,33 @@ fn every_key_gets_a_private_file_inside_the_folder() {
 
 #[test]
 fn nothing_is_overwritten_or_written_through_a_link() {
-    let (disk, output) = (TestDisk::with([put("k", 1, "one")]), Output::new());
-    output.check(&[&disk], &["objects/b/k=one"]);
-    let outside = output.parent.path().join("outside");
+    let disk = TestDisk::with([put("k", 1, "one"), put("link/x", 1, "x")]);
+    let output = Output::new();
+    output.check(&[&disk], &["objects/b/k=one", "objects/b/link/x=x"]);
+    let (bucket, outside) = (
+        output.options.to.join("objects/b"),
+        output.parent.path().join("outside"),
+    );
+    fs::write(bucket.join("k"), "own").unwrap();
+    fs::remove_dir_all(bucket.join("link")).unwrap();
     fs::create_dir(&outside).unwrap();
-    symlink(outside, output.options.to.join("objects/b/link")).unwrap();
-    disk.write([put("k", 2, "two"), put("link/x", 1, "x")]);
-    assert_eq!(output.check(&[&disk], &["objects/b/k=one"]).blocked, 2);
+    symlink(outside, bucket.join("link")).unwrap();
+    assert_eq!(output.check(&[&disk], &["objects/b/k=own"]).blocked, 2);
+}
+
+/// The file of a key that the added disk has deleted would pass for current.
+#[test]
+fn a_folder_takes_the_files_of_one_set_of_disks() {
+    let (old, empty) = (TestDisk::with([put("k", 1, "one")]), TestDisk::with([]));
+    let later = TestDisk::with([put("k", 1, "one"), delete("k", 2)]);
+    let output = Output::new();
+    for disks in [[&old, &empty], [&empty, &old]] {
+        output.check(&disks, &["objects/b/k=one"]);
+    }
+    let refusal = output
+        .watch(&[&old, &empty, &later], &mut |_| ())
+        .unwrap_err();
+    assert!(refusal.to_string().contains("give a new --to"));
 }
 
 #[test]

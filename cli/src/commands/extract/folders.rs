@@ -49,9 +49,15 @@ pub(super) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
 
 impl Found {
     fn visit(&mut self, folder: PathBuf, depth: usize) -> Result<(), Failure> {
-        let names = file::names_in(&folder)
-            .map_err(Failure::failed)?
-            .unwrap_or_default();
+        let names = match file::names_in(&folder) {
+            Ok(names) => names.unwrap_or_default(),
+            Err(error) if depth == 0 => return Err(Failure::failed(error)),
+            // A mount may hold other people's folders. If it was a disk, the report shows what is missing.
+            Err(error) => {
+                anstream::eprintln!("warning: going on without this folder: {error}");
+                return Ok(());
+            }
+        };
         let names = || names.iter().map(|it| it.to_string_lossy());
         if names().any(|it| it == "anchor" || it.starts_with("segment-")) {
             let name = folder.display().to_string();
