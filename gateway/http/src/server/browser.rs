@@ -101,10 +101,22 @@ impl CorsContext {
     }
 
     /// Adds the headers that the bucket's CORS rules call for, or else the gateway's; to errors too.
-    pub(super) async fn add_cors_headers(self, gateway: &Gateway, answer: &mut Response) {
+    ///
+    /// `is_routed`: the request went to a bucket. The path of a health probe only looks like one.
+    pub(super) async fn add_cors_headers(
+        self,
+        gateway: &Gateway,
+        is_routed: bool,
+        answer: &mut Response,
+    ) {
         let catalog = gateway.catalog();
         let found = match (&self.bucket, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
+            (Some(name), None, ..400) if is_routed => match catalog.remembered_behind(name) {
+                // A change to the bucket has just dropped it. Without `Vary`, a cache would give this answer to web pages too.
+                None => bucket_with_rules(gateway, name, false).await,
+                cached => Ok(cached),
+            },
             (Some(name), None, _) | (Some(name), _, 500..) => Ok(catalog.remembered_behind(name)),
             // The request may have been refused before the bucket was checked, so the cached bucket may be stale.
             (Some(name), _, 400 | 403) => bucket_with_rules(gateway, name, true).await,

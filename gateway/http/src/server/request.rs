@@ -158,7 +158,9 @@ async fn respond(
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
     if let Some(page) = page {
-        page.add_cors_headers(&gateway, &mut answer).await;
+        let is_routed = audit.bucket.is_some();
+        page.add_cors_headers(&gateway, is_routed, &mut answer)
+            .await;
     }
     let (operation, request_id) = (audit.operation(), audit.request_id.clone());
     let status = answer.status().as_u16();
