@@ -55,7 +55,10 @@ impl Stage<'_> {
         }
         let full = self.any_machine();
         self.fill_disk(full, 47);
-        sleep(POLL_EVERY).await;
+        // An idle engine would not notice until after the writes.
+        let engine = holdings::engine(self.run.cluster, full).ok_or("a node does not run")?;
+        engine.probe(false).await.map_err(|it| it.to_string())?;
+        drop(engine);
         // The small ones lie in their rows, which a later read has to repair.
         for bytes in [1_500, 4_000, 4_000, 9_500, 800, 800, 800, 800] {
             // Writes that need the full disk are refused, which breaks no promise.
@@ -73,7 +76,7 @@ impl Stage<'_> {
         let versions = census::versions(self.run).await?;
         self.check_margin(&versions).await?;
         let bodies = self.checker.call(GetStatus {}).await?.capacity.bodies;
-        if bodies.iter().all(|it| it.can_fail.nodes > 0) && self.random.chance(600) {
+        if bodies.iter().all(|it| it.can_fail.nodes > 0) && self.random.chance(400) {
             let other = self.another_machine(full);
             self.stop(other);
             for _ in 0..self.random.between(1, 12) {
