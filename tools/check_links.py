@@ -57,13 +57,13 @@ def missing_tests(page: Path) -> Iterator[str]:
         yield from (f"{page.relative_to(ROOT)}: there is no test {name}" for name in names if name not in defined)
 
 
-def unlisted_pages(folder: Path, pattern: str) -> Iterator[str]:
-    """The folder's README must link to every page that matches the pattern."""
-    index = folder / "README.md"
+def unlisted_pages(index: Path, pattern: str) -> Iterator[str]:
+    """The index must link to every page in its folder that matches the pattern."""
+    folder = index.parent
     listed = local_links(index)
     for page in sorted(folder.glob(pattern)):
         if page != index and str(page.relative_to(folder)) not in listed:
-            yield f"{index.relative_to(ROOT)}: add a row for {page.relative_to(folder)}"
+            yield f"{index.relative_to(ROOT)}: add a link to {page.relative_to(folder)}"
 
 
 def problems() -> Iterator[str]:
@@ -80,8 +80,9 @@ def problems() -> Iterator[str]:
     for name, citation in grep(r"DESIGN [0-9]+(\.[0-9]+)?"):
         if citation.split()[1] not in sections:
             yield f"{name}: {citation} does not exist"
-    yield from unlisted_pages(DOCS, "*/*.md")
-    yield from unlisted_pages(DESIGN, "*.md")
+    yield from unlisted_pages(DOCS / "SUMMARY.md", "**/*.md")
+    yield from unlisted_pages(DOCS / "README.md", "*/*.md")
+    yield from unlisted_pages(DESIGN / "README.md", "*.md")
 
 
 if __name__ == "__main__":
