@@ -100,7 +100,8 @@ impl Signer {
         self.set_time(now);
         let (amz_date, scope) = (self.amz_date.clone(), self.scope.as_str());
         let (payload_hash, own) = (request.payload_hash, request.headers.iter().copied());
-        let mut headers: Vec<(&str, &str)> = own.filter(|it| it.0.starts_with("x-amz-")).collect();
+        let is_signed = |name: &str| name.starts_with("x-amz-") || name.starts_with("x-minio-");
+        let mut headers: Vec<(&str, &str)> = own.filter(|it| is_signed(it.0)).collect();
         headers.extend([
             ("host", request.host),
             ("x-amz-content-sha256", payload_hash),

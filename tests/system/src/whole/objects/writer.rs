@@ -363,7 +363,7 @@ impl<'a> Writer<'a> {
                 .model
                 .note(Feature::Quotas, error.code() == "QuotaExceeded");
             // A forced deletion that fails halfway is not undone.
-            if change.has(FORCE) {
+            if change.has(FORCE) && error.status() != StatusCode::FORBIDDEN {
                 outcome = Outcome::Unknown;
             }
         }

@@ -62,8 +62,12 @@ impl<'a> Rewind<'a> {
         }
     }
 
-    /// Goes over all keys once. A `pause` between pages stands for a large bucket.
-    pub(super) async fn pass(&mut self, admins: &Admins, pause: Duration) -> Result<Pass, String> {
+    /// Goes over all keys once. A `pause` after the first page stands for a large bucket.
+    pub(super) async fn pass(
+        &mut self,
+        admins: &Admins,
+        mut pause: Duration,
+    ) -> Result<Pass, String> {
         let (mut pass, mut after) = (Pass::default(), None);
         loop {
             let page = self.page(admins, after).await?;
@@ -74,7 +78,7 @@ impl<'a> Rewind<'a> {
             if after.is_none() {
                 return Ok(pass);
             }
-            sleep(pause).await;
+            sleep(std::mem::take(&mut pause)).await;
         }
     }
 
@@ -152,7 +156,7 @@ impl<'a> Rewind<'a> {
 pub(super) async fn check(run: Run<'_>, admins: &Admins) -> Result<(), String> {
     let mut random = Random::new(mix(run.cluster.world.seed ^ REWINDS));
     let prefix = random.pick(&["", "", "", "", COLD, THINNED]);
-    let pause = Duration::from_millis(random.pick(&[0, 300, 1_000]));
+    let pause = Duration::from_secs(random.pick(&[0, 6, 12]));
     if BucketPlan::of(run).schedule.is_some() {
         let mut rewind = insist(async || to_oldest(run, admins, prefix, true).await).await?;
         if rewind.finish(admins, pause).await? {

@@ -17,7 +17,9 @@ use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use bytes::Bytes;
 use ringfort_admin_api::claim::ClaimKind;
-use ringfort_admin_api::tier::{AddTier, PutTier, TierSettings};
+use ringfort_admin_api::tier::{
+    AddTier, ChangeTier, PostTierAction, PutTier, TierAction, TierSettings,
+};
 use ringfort_objects::System;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
@@ -83,6 +85,22 @@ impl Tiering {
         let body = Bytes::from(id);
         self.foreign.borrow_mut().insert(key.clone(), body.clone());
         self.store.objects.lock().insert(key, body);
+    }
+
+    async fn suffer(&self, run: Run<'_>, stop: &watch::Receiver<bool>) {
+        let mut random = Random::new(self.seed);
+        while let Some(fault) = run.cluster.outside.next_fault(HOST, stop).await {
+            match fault {
+                Fault::StoreWrites => self.write_foreign(run.cluster, &mut random),
+                // Clients would lose what it had acknowledged, so the store loses bodies only later.
+                Fault::StoreLoses => {
+                    self.store.behave(Behaviour::DamagesWrites);
+                    sleep(Duration::from_millis(random.between(100, 2_000))).await;
+                    self.store.behave(Behaviour::Works);
+                }
+                _ => {}
+            }
+        }
     }
 
     fn check_foreign(&self, report: &mut Report) {
@@ -237,19 +255,7 @@ impl Part for Tiering {
 
     fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
         Box::pin(async move {
-            let mut random = Random::new(self.seed);
-            while let Some(fault) = run.cluster.outside.next_fault(HOST, &stop).await {
-                match fault {
-                    Fault::StoreWrites => self.write_foreign(run.cluster, &mut random),
-                    // Clients would lose what it had acknowledged, so the store loses bodies only later.
-                    Fault::StoreLoses => {
-                        self.store.behave(Behaviour::DamagesWrites);
-                        sleep(Duration::from_millis(random.between(100, 2_000))).await;
-                        self.store.behave(Behaviour::Works);
-                    }
-                    _ => {}
-                }
-            }
+            tokio::join!(self.suffer(run, &stop), start_sweep(run));
             Ok(())
         })
     }
@@ -277,6 +283,22 @@ impl Part for Tiering {
             Ok(())
         })
     }
+}
+
+/// A sweep meets the clients and the faults, and what it wrongly discards is gone before the checks. Faults may refuse the request.
+async fn start_sweep(run: Run<'_>) {
+    sleep(run.settings.lasts / 4).await;
+    let request = PostTierAction {
+        name: TIER.to_owned(),
+        body: ChangeTier {
+            action: TierAction::Sweep,
+        },
+    };
+    let started = Admins::of(run.cluster).call(request).await.map(drop);
+    run.cluster
+        .world
+        .trace
+        .note("tier", &[], || format!("sweep: {started:?}"));
 }
 
 /// The damage log names the lost version, and accepting that clears the claim.
