@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Keys that the main bucket's clients have used.
-const KEYS: [&str; 4] = ["keep/0", "keep/1", "cold/0", "brief/0"];
+const KEYS: [&str; 4] = ["keep/0", "cold/0", "brief/0", "brief/1"];
 
 #[derive(Clone, Copy, Debug)]
 enum Action {

@@ -191,19 +191,21 @@ impl<'a> Mirror<'a> {
 
     /// `ringfort replication failover --all`, between two views.
     async fn switch(&mut self) -> Result<(), String> {
-        // Otherwise the switch itself has to send the last changes.
-        if self.random.chance(300) {
+        // Otherwise the switch itself has to send the last changes. Expiry can be checked only now: a new leader makes up for it.
+        if self.random.chance(if self.has(Feature::Lifecycle) {
+            850
+        } else {
+            300
+        }) {
             self.check_follower().await?;
         }
         let before = View::read(self.leader(), &self.keys, &self.unread).await?;
-        let here = self.leader().main().listing().await?;
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
         })
         .await?;
-        self.check_expired(&here).await?;
         self.check_erased().await?;
         self.change_leader();
         (self.may_retry, self.may_resync) = (false, false);
