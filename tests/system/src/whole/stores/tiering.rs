@@ -249,7 +249,15 @@ impl Part for Tiering {
             bucket.create(false, false).await?;
             objects::equip(run, BUCKET).await?;
             let class = [("x-amz-storage-class", TIER)];
-            bucket.put(KEY, (KEY, 5_000), &class).await.map(drop)
+            bucket.put(KEY, (KEY, 5_000), &class).await?;
+            // Gateways take seconds to notice a new tier. In a short seed, no body would move while clients work.
+            commands::repeat(async || {
+                let pieces = self.pieces(run.cluster, (BUCKET, KEY, "null")).await?;
+                pieces
+                    .map(drop)
+                    .ok_or("no body moves to a new tier".to_owned())
+            })
+            .await
         })
     }
 
@@ -285,7 +293,7 @@ impl Part for Tiering {
     }
 }
 
-/// A sweep meets the clients and the faults, and what it wrongly discards is gone before the checks. Faults may refuse the request.
+/// Lets a sweep meet the clients and the faults, which may refuse the request.
 async fn start_sweep(run: Run<'_>) {
     sleep(run.settings.lasts / 4).await;
     let request = PostTierAction {
