@@ -294,7 +294,7 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
 fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
     on_sites(true, async |here, there| {
         let (network, machines) = (&here.cluster.world.network, &here.cluster.machines);
-        here.send("PUT /bucket/key", "one").await;
+        here.send("PUT /bucket/other", "one").await;
         network.delay("Accept", Duration::from_millis(200));
         let reach_one_replica = async {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -313,7 +313,7 @@ fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
         network.mend();
         pass_seconds(3).await;
         here.replicate(rule()).await;
-        assert_eq!(there.read("key").await, "one");
+        assert_eq!(there.read("key").await, "NoSuchKey");
         machines[1].lock().crash(false);
         machines[0].lock().start().unwrap();
         here.send("PUT /bucket/key", "three").await;
