@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that links between pages, and mentions of pages and design sections in code, resolve, and that the indexes are complete.
+"""Checks that links between pages, and mentions of pages in code, resolve, and that the indexes are complete.
 
 Also checks that the tests in the list of deletions exist.
 """
@@ -75,11 +75,6 @@ def problems() -> Iterator[str]:
     for name, link in grep(r"docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9-]+)?", ":!*.md"):
         if not resolves(ROOT / "README.md", link):
             yield f"{name}: {link} does not exist"
-    sections = [number for page in DESIGN.glob("*.md") for number in re.findall(r"^#+ (\d+(?:\.\d+)?)", prose(page), re.M)]
-    yield from (f"the design has two sections {number}" for number, count in Counter(sections).items() if count > 1)
-    for name, citation in grep(r"DESIGN [0-9]+(\.[0-9]+)?"):
-        if citation.split()[1] not in sections:
-            yield f"{name}: {citation} does not exist"
     yield from unlisted_pages(DOCS / "SUMMARY.md", "**/*.md")
     yield from unlisted_pages(DOCS / "README.md", "*/*.md")
     yield from unlisted_pages(DESIGN / "README.md", "*.md")

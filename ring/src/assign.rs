@@ -1,4 +1,4 @@
-//! Assignment: which disks should hold which partition, and how to get there (DESIGN 3).
+//! Assignment: which disks should hold which partition, and how to get there (docs/internals/design/placement.md).
 //!
 //! A layout's tables describe the goal: nodes with zones and standings, disks with weights. Its rows follow step by step, and
 //! this module knows only the layout it is given:

@@ -1,4 +1,4 @@
-//! The ballot: it orders the proposals on one register (Rystsov, CASPaxos, 2018; DESIGN 4.1).
+//! The ballot: it orders the proposals on one register (Rystsov, CASPaxos, 2018; docs/internals/design/register.md).
 
 use crate::hlc::Timestamp;
 use crate::id::Incarnation;

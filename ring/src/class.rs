@@ -1,4 +1,4 @@
-//! Storage classes that an operator has defined (DESIGN 3.6).
+//! Storage classes that an operator has defined (docs/internals/design/placement.md).
 //!
 //! A defined class has partitions of its own, after the cluster's `P` standard ones. They hold only chunks, and move and heal
 //! like any other partition, but with the class's number of replicas and within its zones. A chunk's id names its class, so the

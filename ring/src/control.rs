@@ -1,4 +1,4 @@
-//! The control register: one CASPaxos register whose value is the whole layout (DESIGN 3.3).
+//! The control register: one CASPaxos register whose value is the whole layout (docs/internals/design/layout.md).
 //!
 //! Its acceptors are the *control set* named in a layout and, while that set is changing, the previous set too. Every decision
 //! needs a separate majority of each of these sets. [`Acceptor`] is what one node promises, accepts and refuses; [`Proposer`] is

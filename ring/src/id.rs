@@ -62,7 +62,8 @@ random_id! {
     Incarnation
 }
 random_id! {
-    /// One start of a disk; random, generated at each start and recorded on the disk itself (DESIGN 5).
+    /// One start of a disk; random, generated at each start and recorded on the disk itself
+    /// (docs/internals/design/disks.md).
     BootId
 }
 

@@ -1,4 +1,4 @@
-//! The layout: an explicit, versioned table of which disks hold which partition (DESIGN 3).
+//! The layout: an explicit, versioned table of which disks hold which partition (docs/internals/design/placement.md).
 //!
 //! Members are small indexes into the disk table, so that a layout of 65,536 partitions stays small. A row's epoch
 //! is the layout version that last changed *that row*.
@@ -319,7 +319,8 @@ impl Layout {
     }
 
     /// The members that must copy a moving partition before the move may end: the newcomers, or the whole new set if the two
-    /// sets differ in size, because their majorities need not intersect then (DESIGN 4.11). Empty if it is not moving.
+    /// sets differ in size, because their majorities need not intersect then (docs/internals/design/moves.md). Empty if it is not
+    /// moving.
     #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {

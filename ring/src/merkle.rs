@@ -1,4 +1,4 @@
-//! Sums over what replicas hold, so that they can compare it without listing it (DESIGN 4.6: anti-entropy).
+//! Sums over what replicas hold, so that they can compare it without listing it (docs/internals/design/repair.md: anti-entropy).
 //!
 //! A partition has a tree of two levels for its rows and one for its chunks: [`LEAVES`] sums under their total. A sum is kept up
 //! to date with every change (an entry's term is added on insertion and subtracted on removal), so it needs no reads; addition is

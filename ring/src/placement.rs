@@ -1,4 +1,4 @@
-//! Where a key and a chunk live: keyed, seed-stable hashes (DESIGN 3).
+//! Where a key and a chunk live: keyed, seed-stable hashes (docs/internals/design/placement.md).
 //!
 //! `partition = hash(bucket, hash(key) mod K) mod P`, so that one bucket's keys touch at most K partitions and a LIST asks no
 //! more than that. SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys: the numbers are part of the format and can never

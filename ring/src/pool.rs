@@ -1,4 +1,4 @@
-//! Pools: partitions whose chunks are erasure-coded (DESIGN 3.7).
+//! Pools: partitions whose chunks are erasure-coded (docs/internals/design/erasure-coding.md).
 //!
 //! A pool's code never changes, and its number is never reused, because the ids of its chunks name it. A storage class changes
 //! its code by pointing to another pool. The old one stays until it is empty.

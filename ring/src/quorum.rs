@@ -1,4 +1,5 @@
-//! Quorums: a majority, or a majority of each of two sets while a partition moves (DESIGN 3 and 4.7).
+//! Quorums: a majority, or a majority of each of two sets while a partition moves (docs/internals/design/placement.md and
+//! register.md).
 //!
 //! Replies are counted once per replica identity, separately in each half. Everything that the design calls a "majority" goes
 //! through [`Tally`].

@@ -1,5 +1,5 @@
-//! How `unsafe-recover` transforms a layout (DESIGN 3.5). The result is the first layout of a new era, in which the surviving
-//! replicas continue with the data they have.
+//! How `unsafe-recover` transforms a layout (docs/internals/design/layout.md). The result is the first layout of a new era, in
+//! which the surviving replicas continue with the data they have.
 //!
 //! Only an operator decides that something is lost; this module never does. Rows that still have a majority stay as they are, and
 //! ordinary moves replace their lost members. In a row without a majority, at most two survivors become the members, so that a
@@ -89,8 +89,8 @@ pub struct Loss {
     pub nodes: BTreeSet<NodeId>,
     /// Single disks.
     pub disks: BTreeSet<crate::id::DiskId>,
-    /// Replicas whose identity has ended (4.11). They do not count while others are left; if none is, they continue with the
-    /// data they have.
+    /// Replicas whose identity has ended (docs/internals/design/moves.md). They do not count while others are left; if none is,
+    /// they continue with the data they have.
     pub unwell: BTreeSet<(PartitionId, Replica)>,
 }
 

@@ -133,7 +133,7 @@ fn a_row_without_anybody_begins_empty_on_disks_that_are_left() {
     assert!(nobody.is_err());
 }
 
-/// DESIGN 4.11: a replica that has lost state comes back only here, and only where there is no other.
+/// docs/internals/design/moves.md: a replica that has lost state comes back only here, and only where there is no other.
 #[test]
 fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_left() {
     let layout = layout(vec![stable(&[0, 1, 2])]);

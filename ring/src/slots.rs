@@ -1,4 +1,4 @@
-//! The members of a coded partition, and when a chunk counts as stored on them (DESIGN 3.7).
+//! The members of a coded partition, and when a chunk counts as stored on them (docs/internals/design/erasure-coding.md).
 //!
 //! A member's position in its row is its *slot*: it holds the fragments with that index.
 

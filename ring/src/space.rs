@@ -1,4 +1,4 @@
-//! How much room each disk has, and how large each partition is (DESIGN 3.8).
+//! How much room each disk has, and how large each partition is (docs/internals/design/moves.md).
 //!
 //! These figures only steer moves. No guarantee about data depends on them, so they may be stale or estimated.
 

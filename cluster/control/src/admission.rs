@@ -1,4 +1,5 @@
-//! Admits members to a cluster that has formed, at any node that holds the certificate authority (DESIGN 6).
+//! Admits members to a cluster that has formed, at any node that holds the certificate authority
+//! (docs/internals/design/connections.md).
 //!
 //! The holders are the control members: a node that becomes one gets the authority's key from another, over mTLS, and keeps it
 //! (0600) even after it leaves the set. Promises: every holder recognises, by its tag, a token that any holder issued, and the

@@ -9,8 +9,8 @@
 //! An old copy may start over, one disk at a time: once it has durably ended all its identities, and if every partition that it
 //! decided for keeps a majority without it. The layout records this, so that a second disk waits until the first is refilled.
 //!
-//! Because the layout is a register, this is a single decision (DESIGN 5). If each member of the control set held the ids by
-//! itself, a change of that set would have to carry them over.
+//! Because the layout is a register, this is a single decision (docs/internals/design/disks.md). If each member of the control set
+//! held the ids by itself, a change of that set would have to carry them over.
 
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, DiskId, Epoch, NodeId};

@@ -1,9 +1,9 @@
 //! How far each disk was seen to have promised, as the members of the control set remember it.
 //!
 //! A disk's promise horizon is durable and never decreases. A disk that claims to be the newest copy of itself with a lower
-//! horizon than was seen is an old copy, even if it was copied while running and so knows the last start (DESIGN 5). Every
-//! conductor sees each disk's horizon about once a second and stores it every [`KEEP_EVERY`]; what happens in between is the
-//! residual risk described in `docs/reference/s3.md`.
+//! horizon than was seen is an old copy, even if it was copied while running and so knows the last start
+//! (docs/internals/design/disks.md). Every conductor sees each disk's horizon about once a second and stores it every
+//! [`KEEP_EVERY`]; what happens in between is the residual risk described in `docs/reference/s3.md`.
 
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};

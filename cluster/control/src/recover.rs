@@ -1,4 +1,4 @@
-//! Carries out an operator's `unsafe-recover` at one of the remaining nodes (DESIGN 3.5).
+//! Carries out an operator's `unsafe-recover` at one of the remaining nodes (docs/internals/design/layout.md).
 //!
 //! Promises: nothing is changed before every obstacle is reported; repeating a request finishes what a crash or a silent node
 //! left undone, with the same outcome, unless the cluster has moved on without it. If the control set can decide, the new era's

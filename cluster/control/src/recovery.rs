@@ -1,9 +1,9 @@
 //! A node's part in giving up what is lost for good: which recovery it has accepted, and the accounts of past ones.
 //!
-//! Every remaining node accepts a recovery before it takes effect anywhere (DESIGN 3.5). Promises: a node durably accepts one
-//! recovery per era and refuses any other of that era. It refuses one that was made without knowing a layout that is chosen
-//! here, even if it accepted the same one before the cluster moved on. So of two operators who share just one survivor, at most
-//! one wins. Left out: who makes recoveries (see `recover`).
+//! Every remaining node accepts a recovery before it takes effect anywhere (docs/internals/design/layout.md). Promises: a node
+//! durably accepts one recovery per era and refuses any other of that era. It refuses one that was made without knowing a
+//! layout that is chosen here, even if it accepted the same one before the cluster moved on. So of two operators who share just
+//! one survivor, at most one wins. Left out: who makes recoveries (see `recover`).
 
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};

@@ -1,4 +1,4 @@
-//! The time by the clocks of a row's replicas (DESIGN 4.16).
+//! The time by the clocks of a row's replicas (docs/internals/design/clocks.md).
 //!
 //! Retention and expiry count from the date of a write, so one process's clock must not decide that date. Replicas refuse
 //! ballots that are ahead of them, but not those that are behind, nor those that they asked for. Pings carry each node's clock,

@@ -1,4 +1,4 @@
-//! Lets a download finish although its object is replaced or deleted (DESIGN 4.13).
+//! Lets a download finish although its object is replaced or deleted (docs/internals/design/garbage.md).
 //!
 //! This process tells all nodes which bodies it is reading, again and again, and they postpone deleting these. A hold lapses by
 //! itself, so a body that nobody reads goes after the usual grace period, and a process that dies keeps nothing.

@@ -1,4 +1,5 @@
-//! Queues a gateway's writes to the same key (DESIGN 4.3): two proposers in one process would only abort each other's rounds.
+//! Queues a gateway's writes to the same key (docs/internals/design/register.md): two proposers in one process would only
+//! abort each other's rounds.
 
 use parking_lot::Mutex;
 use ringfort_types::id::RowKey;

@@ -1,4 +1,4 @@
-//! LIST (DESIGN 4.15): one request covers many shards, and every row is as consistent as a GET.
+//! LIST (docs/internals/design/listings.md): one request covers many shards, and every row is as consistent as a GET.
 //!
 //! A page needs a majority of each shard's replicas: one sends its rows and the others [compare](compared) them, or [all](ask)
 //! send theirs. The page is valid only up to the lowest position that they examined. A row is what a majority agrees on; if they

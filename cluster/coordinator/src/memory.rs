@@ -1,4 +1,4 @@
-//! The total limit on memory for bodies on their way to or from clients (DESIGN 4.20).
+//! The total limit on memory for bodies on their way to or from clients (docs/internals/design/overload.md).
 //!
 //! One part is for the small buffers that every request has, and the rest is for chunks. A download that finds no memory goes on
 //! frame by frame. An upload waits in line, because tiny chunks would stay with its object.

@@ -1,4 +1,4 @@
-//! Finds the outboxes that hold events, and empties them (DESIGN 4.25).
+//! Finds the outboxes that hold events, and empties them (docs/internals/design/feed.md).
 
 use crate::congestion::round_deadline;
 use crate::list::places_of;

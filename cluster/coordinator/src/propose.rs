@@ -1,4 +1,5 @@
-//! One operation on one register: Prepare, decide, Accept, and repeat until there is an answer (DESIGN 4.3, 4.8).
+//! One operation on one register: Prepare, decide, Accept, and repeat until there is an answer
+//! (docs/internals/design/register.md).
 //!
 //! The proposer in `ring` decides what may be answered. This module drives it.
 

@@ -1,5 +1,5 @@
-//! Raises a bucket's generation (DESIGN 4.14). Afterwards, no request that was checked against an older generation can take
-//! effect.
+//! Raises a bucket's generation (docs/internals/design/buckets.md). Afterwards, no request that was checked against an
+//! older generation can take effect.
 
 use super::list::{claims_by_disk, places_of};
 use super::retry_budget::RetryBudget;

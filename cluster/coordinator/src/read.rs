@@ -1,4 +1,5 @@
-//! A linearizable read of one register (DESIGN 4.5): a majority on one ballot, or an identity round first.
+//! A linearizable read of one register (docs/internals/design/register.md): a majority on one ballot, or an identity
+//! round first.
 
 use super::read_repair::RepairRound;
 use super::retry_budget::RetryBudget;

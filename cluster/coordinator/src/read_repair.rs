@@ -1,4 +1,4 @@
-//! Read-repair: a replica that a read found behind gets what the majority has (DESIGN 4.6).
+//! Read-repair: a replica that a read found behind gets what the majority has (docs/internals/design/repair.md).
 //!
 //! Runs in the background and is bounded: excess work is left to the next reader. The original Accept is replayed. If a replica's
 //! promise, horizon or floor refuses it, an identity round rewrites the value.

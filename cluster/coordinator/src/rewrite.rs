@@ -1,4 +1,4 @@
-//! Changes how a version is stored, and nothing that a client sees of it (DESIGN 4.21).
+//! Changes how a version is stored, and nothing that a client sees of it (docs/internals/design/rewrites.md).
 //!
 //! To replace a body: [open](Coordinator::open_rewrite) a rewrite, store the chunks under its id, read them back,
 //! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. A new wrapped key needs only the swap.

@@ -1,4 +1,4 @@
-//! Decides whether a bucket's small bodies stay in its rows (DESIGN 4.4).
+//! Decides whether a bucket's small bodies stay in its rows (docs/internals/design/bodies.md).
 //!
 //! Rows live only on the disks of the bucket's shards, while chunks go to all disks by weight. So bodies stay inline only if the
 //! shards fill the disks almost as evenly as chunks would. Readers follow the manifest, so gateways need not agree on this.

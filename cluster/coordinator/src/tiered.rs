@@ -1,4 +1,5 @@
-//! What the object layer needs to keep bodies in tiers (DESIGN 4.27). The coordinator itself never reaches a tier.
+//! What the object layer needs to keep bodies in tiers (docs/internals/design/tiers.md). The coordinator itself never
+//! reaches a tier.
 
 use crate::memory::ChunkDemand;
 use crate::{Coordinator, Reservation};

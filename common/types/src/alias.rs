@@ -1,4 +1,4 @@
-//! How a version keeps the id that it had in another store (DESIGN 4.24).
+//! How a version keeps the id that it had in another store (docs/internals/design/import.md).
 //!
 //! The state that holds such a version also holds its *original id*. Once it is no longer the newest, an *alias* leads from that
 //! id to its row. An alias is a row too, written with the version's. Its id is above every ballot, so it never counts as a version.

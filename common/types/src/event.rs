@@ -1,4 +1,5 @@
-//! The events of the change feed, and the outbox in a key's state that holds them until they are published (DESIGN 4.25).
+//! The events of the change feed, and the outbox in a key's state that holds them until they are published
+//! (docs/internals/design/feed.md).
 
 use crate::extensions::Extension;
 use crate::form::ExtensionTag;

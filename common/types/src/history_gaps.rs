@@ -1,4 +1,5 @@
-//! What a key remembers of the versions that it has lost, so that nobody takes its remaining history for the whole (DESIGN 4.9).
+//! What a key remembers of the versions that it has lost, so that nobody takes its remaining history for the whole
+//! (docs/internals/design/versions.md).
 
 use crate::extensions::Extension;
 use crate::form::ExtensionTag;

@@ -161,7 +161,7 @@ pub struct PartKey {
     pub number: u16,
 }
 
-/// Identifies one client operation across all its attempts (DESIGN 4.8).
+/// Identifies one client operation across all its attempts (docs/internals/design/register.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug)]
 pub struct OperationId {
     /// Random, drawn at the operation's start.

@@ -90,7 +90,7 @@ pub struct ObjectHead {
     pub extensions: Extensions,
 }
 
-/// Who owns an object's chunks, fixed for life (DESIGN 4.13).
+/// Who owns an object's chunks, fixed for life (docs/internals/design/garbage.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BodyOwner {
     /// Written by one PUT or Copy.
@@ -392,8 +392,8 @@ impl KeyState {
         self.head.is_none() && self.uploads.is_empty()
     }
 
-    /// Whether the whole row may be dropped once it is old enough (DESIGN 4.10): it is a tombstone that carries nothing. Ended
-    /// uploads keep it while they are remembered, and so does any extension but the gaps in its history.
+    /// Whether the whole row may be dropped once it is old enough (docs/internals/design/garbage.md): it is a tombstone that carries
+    /// nothing. Ended uploads keep it while they are remembered, and so does any extension but the gaps in its history.
     #[must_use]
     pub fn is_collectable(&self, now_ms: u64) -> bool {
         let is_over =

@@ -1,4 +1,4 @@
-//! What a key records so that another site's versions can be merged into its history (DESIGN 4.26).
+//! What a key records so that another site's versions can be merged into its history (docs/internals/design/replication.md).
 //!
 //! A late version is *inserted*: it gets an id between those of two others. Its row would count as soon as it is written, so one
 //! proposal first reserves the id, which hides the row. A second writes the row, and ends the reservation.

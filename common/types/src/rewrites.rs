@@ -1,4 +1,5 @@
-//! What a key's state records while the bodies of its versions are rewritten (DESIGN 4.21). Clients see none of it.
+//! What a key's state records while the bodies of its versions are rewritten (docs/internals/design/rewrites.md). Clients see none
+//! of it.
 
 use crate::extensions::Extension;
 use crate::form::ExtensionTag;

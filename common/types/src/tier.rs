@@ -1,4 +1,4 @@
-//! What a manifest records about a body in a tier, which is another S3 store (DESIGN 4.27).
+//! What a manifest records about a body in a tier, which is another S3 store (docs/internals/design/tiers.md).
 //!
 //! The manifest's place keeps the key of such a body. It names chunks only while a restored copy exists.
 

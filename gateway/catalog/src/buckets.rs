@@ -22,7 +22,7 @@ use ringfort_types::locks::BucketLock;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-/// K of a new bucket (DESIGN 3), unless an operator chooses another.
+/// K of a new bucket (docs/internals/design/placement.md), unless an operator chooses another.
 pub const SHARD_COUNT: u16 = 16;
 
 /// The most shards of a bucket. Every listing asks a majority of each.

@@ -1,4 +1,5 @@
-//! Buckets that an import or a clone is filling (DESIGN 4.24). They are created closed, and never close again once they are open.
+//! Buckets that an import or a clone is filling (docs/internals/design/import.md). They are created closed, and never close again
+//! once they are open.
 
 use super::bucket_register::{deleting, raising, register_name};
 use super::model::bucket::BucketImport;

@@ -1,4 +1,4 @@
-//! The log of a bucket's feed: numbered batches of events, and its subscriptions' cursors (DESIGN 4.25).
+//! The log of a bucket's feed: numbered batches of events, and its subscriptions' cursors (docs/internals/design/feed.md).
 //!
 //! They are registers of a hidden bucket, so they spread over partitions and are repaired like any rows. Each era has a log of its
 //! own, because a recovery may leave holes.

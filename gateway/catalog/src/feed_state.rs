@@ -1,4 +1,4 @@
-//! Whether a bucket has a change feed, and who subscribes to it (DESIGN 4.25).
+//! Whether a bucket has a change feed, and who subscribes to it (docs/internals/design/feed.md).
 //!
 //! The state is part of the bucket's record, so it changes together with the settings that need it. A bucket that ever had a feed
 //! also has a register `feed/<id of its log>`, which leads from the log to the bucket and outlives the bucket.

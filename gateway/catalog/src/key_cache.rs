@@ -1,4 +1,4 @@
-//! The cache of access keys (DESIGN 4.14).
+//! The cache of access keys (docs/internals/design/buckets.md).
 //!
 //! Entries are valid while the epoch register, which every change of a key updates, is unchanged, and for at most a second
 //! after its last successful check began. Elapsed time is the greater of the steady clock's and the wall clock's: a suspended

@@ -1,4 +1,4 @@
-//! Buckets, access keys, users and their policies, as registers of the system bucket (DESIGN 4.14).
+//! Buckets, access keys, users and their policies, as registers of the system bucket (docs/internals/design/buckets.md).
 //!
 //! Changes are visible at once through any gateway. Each is one compare-and-set of a whole value. Only Live buckets are cached,
 //! and an entry of any age is safe: every request for a bucket's rows names the generation that it was checked against. Cached

@@ -1,5 +1,5 @@
-//! The hidden bucket in which tiers keep their registers: one for each body, and their queues (DESIGN 4.27). The object layer
-//! defines the names and contents. Backups leave it out.
+//! The hidden bucket in which tiers keep their registers: one for each body, and their queues
+//! (docs/internals/design/tiers.md). The object layer defines the names and contents. Backups leave it out.
 
 use crate::record::{Stored, StoredValue};
 use crate::registers::Register;

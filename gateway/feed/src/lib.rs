@@ -1,4 +1,5 @@
-//! The change feed (DESIGN 4.25): every acknowledged change has its event, none is invented, and order per key holds.
+//! The change feed (docs/internals/design/feed.md): every acknowledged change has its event, none is invented, and order per key
+//! holds.
 //!
 //! A [`Recorder`] adds events to the outbox in the key's value, in the proposal of the change itself. The same gateway then
 //! appends them to the bucket's log and clears them. [`Feeds::run`] publishes whatever a crash has left, delivers the log to each

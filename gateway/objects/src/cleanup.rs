@@ -1,5 +1,5 @@
 //! Frees what a chosen change has made garbage. All of it runs in the background, and garbage collection frees what it misses
-//! (DESIGN 4.12).
+//! (docs/internals/design/bodies.md).
 
 use crate::multipart::part::PartMutation;
 use crate::{ObjectHandle, PendingChunks, System};

@@ -1,4 +1,4 @@
-//! Recognises an SDK's retry of the same invocation (DESIGN 4.8).
+//! Recognises an SDK's retry of the same invocation (docs/internals/design/register.md).
 //!
 //! SDKs send the same id with each try of one call. It counts only together with everything that the request asks: a client that
 //! reuses an id must not be told of another request's success. Without an id there is no digest, and a retry is a new request.

@@ -1,4 +1,4 @@
-//! Keeps copies of buckets in other S3 stores (DESIGN 4.26).
+//! Keeps copies of buckets in other S3 stores (docs/internals/design/replication.md).
 //!
 //! A `link` is a bucket together with one destination of its rules. Its events, its passes over all keys and its retry queue only
 //! say which keys to look at. One gateway at a time does that, in `send`, and leaves large and slow keys to the background.

@@ -1,4 +1,5 @@
-//! Rewraps, encrypts and moves existing versions while clients use them (DESIGN 4.21), and reports what still needs each key.
+//! Rewraps, encrypts and moves existing versions while clients use them (docs/internals/design/rewrites.md), and reports what still
+//! needs each key.
 //!
 //! This crate decides what to do with each version. [`ringfort_objects::swap`] stores the new body and swaps it in. It also runs the
 //! job that fills clones.

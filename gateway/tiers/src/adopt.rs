@@ -1,4 +1,5 @@
-//! Brings back a version from a metadata backup. Only one whose body is in a tier still has its bytes (DESIGN 4.27).
+//! Brings back a version from a metadata backup. Only one whose body is in a tier still has its bytes
+//! (docs/internals/design/tiers.md).
 
 use crate::TierHandle;
 use crate::ledger::{EntryVerdict, LedgerEntry, NamedVersion};

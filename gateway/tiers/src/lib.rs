@@ -1,4 +1,4 @@
-//! Keeps the bodies of a storage class in another S3 store (DESIGN 4.27).
+//! Keeps the bodies of a storage class in another S3 store (docs/internals/design/tiers.md).
 //!
 //! A body enters and leaves a tier by a rewrite. The ledger names every body that may be there, and only its verdict deletes one.
 //! Reading a tiered body is an object operation: see [`ringfort_objects::tier_store`].

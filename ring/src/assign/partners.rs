@@ -1,4 +1,4 @@
-//! Limits the number of distinct replica sets (DESIGN 3.4).
+//! Limits the number of distinct replica sets (docs/internals/design/placement.md).
 //!
 //! Two disks are *partners* if they share a partition. With few partners, two dead disks rarely share one; with too few, a rebuild
 //! has few disks to read from. This only chooses among moves that balance or repair needs anyway, and never causes one.

@@ -1,4 +1,4 @@
-//! Watches the copies that moves depend on, and finds those that cannot advance (DESIGN 3.8).
+//! Watches the copies that moves depend on, and finds those that cannot advance (docs/internals/design/moves.md).
 //!
 //! This is a state machine, and is stored nowhere: a new conductor gives every copy its full time again.
 

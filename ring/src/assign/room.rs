@@ -1,4 +1,4 @@
-//! What stands in the way of moves, and which disks can therefore take a partition (DESIGN 3.8).
+//! What stands in the way of moves, and which disks can therefore take a partition (docs/internals/design/moves.md).
 
 use super::partition;
 use super::progress::FailedMoves;

@@ -1,4 +1,4 @@
-//! Who is alive (DESIGN 7): suspect, down, out, and in again.
+//! Who is alive (docs/internals/design/moves.md): suspect, down, out, and in again.
 //!
 //! This is a state machine. Nodes report how long others have been silent ([`Liveness::observe`]), disks report how long their
 //! syncs take ([`Liveness::observe_sync`]), and [`Liveness::tick`] returns the verdicts. The state is not stored anywhere else: a

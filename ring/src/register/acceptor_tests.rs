@@ -73,7 +73,8 @@ fn an_accept_passes_at_the_promise_or_above_it() {
     assert_eq!(check(900), Err(Reason::Promised));
 }
 
-/// DESIGN 4.2: only an Accept equal to the durable accepted ballot is acknowledged again after a restart.
+/// docs/internals/design/register.md: only an Accept equal to the durable accepted ballot is acknowledged
+/// again after a restart.
 #[test]
 fn the_durable_accept_is_acknowledged_again_below_horizon_and_floor() {
     let (_, mut guard) = held();

@@ -1,4 +1,5 @@
-//! The birth bound: how an operation is prevented from ever taking effect, so that its chunks can be deleted (DESIGN 4.13).
+//! The birth bound: how an operation is prevented from ever taking effect, so that its chunks can be deleted
+//! (docs/internals/design/garbage.md).
 //!
 //! An identity write on the key carries a bound in its Prepare. An acceptor durably adopts the bound before it promises, and from
 //! then on refuses every Prepare for a new value whose operation was born before the bound. Once the write is chosen, an

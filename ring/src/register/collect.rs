@@ -1,4 +1,4 @@
-//! When a tombstone may be dropped (DESIGN 4.10).
+//! When a tombstone may be dropped (docs/internals/design/garbage.md).
 //!
 //! There are three steps. First, in one epoch and not in `Joint`, every member durably holds the tombstone at the same ballot
 //! with nothing queued. Then a floor at or above that ballot becomes durable on all members. Finally the tombstone is dropped, at

@@ -1,4 +1,4 @@
-//! The promise horizon (DESIGN 4.2): a Prepare needs no fsync, yet a restart forgets no promise.
+//! The promise horizon (docs/internals/design/register.md): a Prepare needs no fsync, yet a restart forgets no promise.
 //!
 //! A disk durably records "may have promised up to T" in advance and promises nothing above T. After a restart it refuses
 //! everything at or below the recorded T.

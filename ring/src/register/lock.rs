@@ -1,4 +1,4 @@
-//! Object lock: which versions may be removed, and how a retention may change (DESIGN 4.18).
+//! Object lock: which versions may be removed, and how a retention may change (docs/internals/design/versions.md).
 //!
 //! Like any condition, a lock is checked against the value that the promises report. The current time, however, is not part of
 //! any value. So a change that is allowed because a retention has expired carries the expiry time, and each acceptor waits for

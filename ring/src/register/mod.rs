@@ -1,4 +1,5 @@
-//! One CASPaxos register per key (Rystsov, 2018), as state machines: DESIGN section 4.
+//! One CASPaxos register per key (Rystsov, 2018), as state machines:
+//! docs/internals/design/register.md.
 //!
 //! - [`acceptor`]: what a replica promises, accepts and refuses;
 //! - [`horizon`]: promises that survive a restart without an fsync each;

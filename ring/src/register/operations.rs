@@ -1,4 +1,5 @@
-//! The operations that a value includes (DESIGN 4.8), kept to recognise a retry and to prove that an operation was not applied.
+//! The operations that a value includes (docs/internals/design/register.md), kept to recognise a retry and to prove that an
+//! operation was not applied.
 
 use crate::ballot::Ballot;
 use alloc::vec::Vec;

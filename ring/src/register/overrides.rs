@@ -1,4 +1,5 @@
-//! Changes to older versions that the key's register has chosen, but that their rows may not show yet (DESIGN 4.9).
+//! Changes to older versions that the key's register has chosen, but that their rows may not show yet
+//! (docs/internals/design/versions.md).
 //!
 //! A row cannot decide a change: two proposers write it without seeing each other. So the change is an entry in the key's value,
 //! which overrides the row. A later proposal that has seen the entry chosen copies it to the row, and only then drops it.

@@ -1,4 +1,4 @@
-//! The proposer: the rounds of one operation on one register, over all its attempts (DESIGN 4.3, 4.7, 4.8).
+//! The proposer: the rounds of one operation on one register, over all its attempts (docs/internals/design/register.md).
 //!
 //! A driver sends what [`Step`] says and feeds the replies back. The values stay with the driver. This state machine knows only
 //! ballots and counts, and it alone decides what the client may be *told*: a Prepare alone yields nothing definite, and once an
@@ -64,7 +64,7 @@ pub enum Decision {
     /// Make sure the value is chosen, unchanged: run an identity round unless it is known to be chosen.
     Settle,
     /// Rewrite the value at this ballot, whether or not it is chosen. This identity round also repairs replicas that a replay of
-    /// the original Accept can no longer reach (DESIGN 4.6).
+    /// the original Accept can no longer reach (docs/internals/design/repair.md).
     Rewrite,
 }
 
@@ -95,7 +95,7 @@ pub struct View<'a, S> {
     /// Whether a majority durably holds exactly that ballot, so that it is known to be chosen.
     pub is_settled: bool,
     /// No tombstone above this ballot has been dropped. It is the lowest floor among the promises, because a drop raises the
-    /// floors of all members. A higher one may only come from a move (DESIGN 4.11).
+    /// floors of all members. A higher one may only come from a move (docs/internals/design/moves.md).
     pub floor: Ballot,
 }
 
@@ -455,7 +455,7 @@ impl<S> Proposer<S> {
 
     /// Whether the ballot was too low, and the answers still to come can tell what a majority asks for. If a member is
     /// unreachable, the first refusal already dooms the attempt. But one refusal never justifies a ballot far ahead of the clock
-    /// (DESIGN 4.16), so every further attempt would fail in the same way.
+    /// (docs/internals/design/clocks.md), so every further attempt would fail in the same way.
     fn may_learn_more(&self) -> bool {
         let is_too_low = self.refusal.is_some_and(|why| {
             matches!(

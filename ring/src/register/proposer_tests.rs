@@ -1,4 +1,4 @@
-//! Tests of the proposer: what may be answered when (DESIGN 4.8), and what starts a round over.
+//! Tests of the proposer: what may be answered when (docs/internals/design/register.md), and what starts a round over.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;

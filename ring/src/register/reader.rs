@@ -1,4 +1,4 @@
-//! The reader: when a read may be answered (DESIGN 4.5).
+//! The reader: when a read may be answered (docs/internals/design/register.md).
 //!
 //! A read is done when any majority agrees on one accepted *ballot*, even if a straggler reports a higher one: the agreed value
 //! is chosen, and nothing higher was chosen before the read began. The empty register is ballot zero, and is not a special case.

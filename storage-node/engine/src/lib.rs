@@ -2,7 +2,7 @@
 //!
 //! It stores rows (accepted states of registers; the highest ballot wins), chunks and small facts, and acknowledges them only
 //! when they are durable. It knows nothing of promises, tombstones or manifests, except that it checks whether a row holds an
-//! object (`index/lists.rs`). DESIGN section 5.
+//! object (`index/lists.rs`). docs/internals/design/disks.md.
 
 pub mod anchor;
 mod availability;

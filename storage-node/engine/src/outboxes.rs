@@ -1,4 +1,4 @@
-//! Finds the rows that hold unpublished events, without reading any others (DESIGN 4.25).
+//! Finds the rows that hold unpublished events, without reading any others (docs/internals/design/feed.md).
 
 use crate::Engine;
 use crate::index::rows::{RowTable, object_key, row_key};

@@ -118,7 +118,7 @@ pub enum Mutation {
         /// The row's epoch.
         epoch: Epoch,
     },
-    /// Ends this disk's identity in a partition for every join epoch up to this one (DESIGN 4.11).
+    /// Ends this disk's identity in a partition for every join epoch up to this one (docs/internals/design/moves.md).
     Lost {
         /// The partition.
         partition: PartitionId,
@@ -185,7 +185,7 @@ pub struct PartitionFacts {
     pub epoch: Epoch,
     /// The epoch at which this disk joined.
     pub joined: Epoch,
-    /// The newest row epoch in which this disk finished copying as a new member (DESIGN 4.11).
+    /// The newest row epoch in which this disk finished copying as a new member (docs/internals/design/moves.md).
     pub synced: Epoch,
     /// The newest join epoch whose identity is lost, if any.
     pub lost: Option<Epoch>,

@@ -47,7 +47,7 @@ impl Coordinator {
 
     /// Rewrites the register's value with a birth bound in the Prepare. From then on, no operation born before the bound can
     /// begin a round on this partition. Returns the value written: an older operation that this value does not name can never be
-    /// chosen (DESIGN 4.13).
+    /// chosen (docs/internals/design/garbage.md).
     ///
     /// # Errors
     /// As [`Coordinator::propose`]. The caller may then draw no conclusions.

@@ -1,4 +1,5 @@
-//! How long a phase waits for its last replica when a rival has split the others' votes (DESIGN 4.3). Pure.
+//! How long a phase waits for its last replica when a rival has split the others' votes
+//! (docs/internals/design/register.md). Pure.
 //!
 //! That replica may hang. Meanwhile our promises hold the rivals up, and their writes push ours out of the value's history.
 

@@ -1,4 +1,4 @@
-//! Which of an operation's Accepts may still have been applied (DESIGN 4.8).
+//! Which of an operation's Accepts may still have been applied (docs/internals/design/register.md).
 //!
 //! A round that reads rows is longer than a PUT's, and can lose to another gateway many times. The value's history then no longer
 //! reaches back to its first Accept. It only has to reach back to the first one that is not known to have failed.

@@ -88,7 +88,8 @@ impl RegisterState for KeyState {
         Self::end_wait(self);
     }
 
-    /// A listing of uploads omits rows that mention none, so the last mention may go only once its end is chosen (DESIGN 4.15).
+    /// A listing of uploads omits rows that mention none, so the last mention may go only once its end is chosen
+    /// (docs/internals/design/listings.md).
     fn keep_undecided(&mut self, before: &Self) {
         if self.ended.is_empty() {
             self.ended.extend(before.ended.last().cloned());

@@ -1,4 +1,5 @@
-//! Builds the value that removes or amends existing versions of a key, and the rows to write before it (DESIGN 4.9). Pure.
+//! Builds the value that removes or amends existing versions of a key, and the rows to write before it
+//! (docs/internals/design/versions.md). Pure.
 //!
 //! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
 //! with a fresh edit once the row is there.

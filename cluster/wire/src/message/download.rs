@@ -1,4 +1,5 @@
-//! The bodies that clients are downloading. Nodes postpone the deletion of their chunks (DESIGN 4.13).
+//! The bodies that clients are downloading. Nodes postpone the deletion of their chunks
+//! (docs/internals/design/garbage.md).
 
 use ringfort_ring::level::Level;
 use ringfort_types::manifest::BodyOwner;

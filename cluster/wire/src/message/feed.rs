@@ -1,4 +1,5 @@
-//! What a node knows of all change feeds: unpublished events, and which logs have changed (DESIGN 4.25).
+//! What a node knows of all change feeds: unpublished events, and which logs have changed
+//! (docs/internals/design/feed.md).
 
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{BucketId, ObjectKey};

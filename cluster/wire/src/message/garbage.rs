@@ -1,4 +1,5 @@
-//! Dropping tombstones, and the identity write that rules out operations which never completed (DESIGN 4.10, 4.13).
+//! Dropping tombstones, and the identity write that rules out operations which never completed
+//! (docs/internals/design/garbage.md).
 //!
 //! Every message names the epoch of its partition's row: what is learnt in one epoch is not acted on in another.
 

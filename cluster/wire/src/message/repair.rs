@@ -1,4 +1,5 @@
-//! How replicas compare what they hold, and how a new member reports its progress (DESIGN 4.6, 4.11).
+//! How replicas compare what they hold, and how a new member reports its progress (docs/internals/design/repair.md and
+//! moves.md).
 //!
 //! A partition's rows and chunks are summed up in the leaves of a small tree ([`ringfort_ring::merkle::LEAVES`] for each). Disks
 //! that differ in a leaf scan their rows in key order, listing only those in the differing leaves.

@@ -1,4 +1,5 @@
-//! What a new member asks the old ones before it may vote, and while it copies their partitions (DESIGN 4.11).
+//! What a new member asks the old ones before it may vote, and while it copies their partitions
+//! (docs/internals/design/moves.md).
 //!
 //! Answered only by a replica that votes, in exactly the epoch named: an answer from another epoch would leave out what
 //! was admitted in between.

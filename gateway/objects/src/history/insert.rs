@@ -1,4 +1,4 @@
-//! Inserts a late replica below the versions that are newer, so that it is never current (DESIGN 4.26).
+//! Inserts a late replica below the versions that are newer, so that it is never current (docs/internals/design/replication.md).
 //!
 //! The key's value keeps its newest version throughout. The first proposal reserves an id, and the second writes the row and lets it
 //! count. If the second never comes, the key's next reservation removes the row.

@@ -1,4 +1,4 @@
-//! A key's versions as a history that can be made equal to another store's (DESIGN 4.24).
+//! A key's versions as a history that can be made equal to another store's (docs/internals/design/import.md).
 //!
 //! An imported history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation
 //! stops every importer that began before.

@@ -1,4 +1,4 @@
-//! Receives the body of a large replica piece by piece, so that its transfer can resume (DESIGN 4.26).
+//! Receives the body of a large replica piece by piece, so that its transfer can resume (docs/internals/design/replication.md).
 //!
 //! The pieces are the parts of a hidden upload, which expires if the sender gives up. The upload is named after the object's
 //! description, so any gateway finds it again, and the sender remembers nothing. The sender cuts the body into *units*, and a piece is

@@ -1,4 +1,5 @@
-//! Changes the history of a key in an open bucket, for another Ringfort that replicates into it (DESIGN 4.26).
+//! Changes the history of a key in an open bucket, for another Ringfort that replicates into it
+//! (docs/internals/design/replication.md).
 //!
 //! Locks bind replicas as they bind clients. Nothing here removes or replaces a version, or weakens a retention.
 

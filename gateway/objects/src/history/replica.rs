@@ -1,4 +1,5 @@
-//! Versions as they travel between two Ringforts, and what an object records about its replication (DESIGN 4.26). Pure.
+//! Versions as they travel between two Ringforts, and what an object records about its replication
+//! (docs/internals/design/replication.md). Pure.
 
 use super::LabelStamps;
 use ringfort_ring::register::lock::{Lock, Mode, Retention};

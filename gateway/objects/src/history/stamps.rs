@@ -1,4 +1,4 @@
-//! Orders the changes of a version's tags and legal hold between sites (DESIGN 4.26).
+//! Orders the changes of a version's tags and legal hold between sites (docs/internals/design/replication.md).
 //!
 //! A stamp is a version vector, so it tells without a clock whether one change knew of the other. If neither did, the later tags win,
 //! and a hold stays.

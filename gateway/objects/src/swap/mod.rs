@@ -1,4 +1,5 @@
-//! Changes how an existing version is stored, while clients use it (DESIGN 4.21). Its id, ETag, date, tags and lock stay.
+//! Changes how an existing version is stored, while clients use it (docs/internals/design/rewrites.md). Its id, ETag, date,
+//! tags and lock stay.
 //!
 //! A new body is *staged* under a hidden upload, read back, and then *swapped* in. Rewrites, tiers and lifecycle decide when.
 

@@ -1,4 +1,5 @@
-//! What object operations need of tiers (DESIGN 4.27): a client for each store, and the bodies that are only there.
+//! What object operations need of tiers (docs/internals/design/tiers.md): a client for each store, and the bodies that are
+//! only there.
 //!
 //! The crate `ringfort-tiers` defines tiers, moves bodies in and out, and deletes them.
 

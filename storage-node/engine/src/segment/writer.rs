@@ -36,7 +36,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use write::write_commit;
 
-/// After this much idle time, the last synced position is written to the anchor (DESIGN 5).
+/// After this much idle time, the last synced position is written to the anchor (docs/internals/design/disks.md).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// Room that every segment keeps for its end marker.
 const END_MARKER_ROOM: u64 = 2 * COMMIT_ALIGN;

@@ -1,4 +1,5 @@
-//! Scrub (DESIGN 5): a node reads back everything on each of its disks, and repairs damage before a client runs into it.
+//! Scrub (docs/internals/design/disks.md): a node reads back everything on each of its disks, and repairs damage before a client
+//! runs into it.
 //!
 //! A pass reads the segments in byte order, repairing each rotten record as it is found (`mend.rs`), then the anchor, then the
 //! index. Finally, segments with bytes that are no longer a record are emptied and removed. A scheduled pass is spread over the

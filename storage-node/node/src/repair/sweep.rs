@@ -1,4 +1,5 @@
-//! Anti-entropy: a disk compares what it holds with the replicas next to it, and differences are mended (DESIGN 4.6).
+//! Anti-entropy: a disk compares what it holds with the replicas next to it, and differences are mended
+//! (docs/internals/design/repair.md).
 //!
 //! Rows are mended by the coordinator's own rules (a replay of the original Accept, else an identity round). A chunk
 //! that one side lacks is fetched only if its owner still names it: what was deleted does not come back.

@@ -1,4 +1,5 @@
-//! What one disk knows of all change feeds: its rows with unpublished events, and the logs that it has seen change (DESIGN 4.25).
+//! What one disk knows of all change feeds: its rows with unpublished events, and the logs that it has seen change
+//! (docs/internals/design/feed.md).
 
 use super::{DiskReplica, node_error};
 use parking_lot::Mutex;

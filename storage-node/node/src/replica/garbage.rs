@@ -1,5 +1,5 @@
-//! A disk's side of dropping tombstones and of the birth bound (DESIGN 4.10, 4.13): what it reports, what it refuses from then
-//! on, and what it removes.
+//! A disk's side of dropping tombstones and of the birth bound (docs/internals/design/garbage.md): what it reports, what it
+//! refuses from then on, and what it removes.
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
@@ -74,7 +74,8 @@ impl DiskReplica {
     }
 
     /// Durably raises the floor of a partition, but not beyond its own clock minus `age_ms`, because that would reject live
-    /// writes. A floor among the ballots that a wrong clock has left far ahead is exempt: they never get old (DESIGN 4.16).
+    /// writes. A floor among the ballots that a wrong clock has left far ahead is exempt: they never get old
+    /// (docs/internals/design/clocks.md).
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,

@@ -1,4 +1,4 @@
-//! Which generation of each bucket's rules this disk holds (DESIGN 4.14).
+//! Which generation of each bucket's rules this disk holds (docs/internals/design/buckets.md).
 //!
 //! Once a request shows a higher generation, nothing older is admitted, and nothing is answered in the new one until it is
 //! durable. The log is ordered: once the generation's record is durable, every Accept admitted before it is durable too, or has

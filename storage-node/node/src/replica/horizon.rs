@@ -1,4 +1,4 @@
-//! Keeps the promise horizon ahead of need (DESIGN 4.2): one fsync covers a second of promises.
+//! Keeps the promise horizon ahead of need (docs/internals/design/register.md): one fsync covers a second of promises.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};

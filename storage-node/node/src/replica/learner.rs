@@ -1,5 +1,5 @@
-//! A disk's side of a move: what a new member adopts and copies, what an old one shows it, and what a former one deletes (DESIGN
-//! 4.11).
+//! A disk's side of a move: what a new member adopts and copies, what an old one shows it, and what a former one deletes
+//! (docs/internals/design/moves.md).
 //!
 //! Every step is durable before the next begins, and each may be repeated after a crash. The identity is adopted last, and
 //! "synced" is recorded last of all.

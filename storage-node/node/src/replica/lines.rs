@@ -1,5 +1,5 @@
 //! The Prepares that are waiting for a register. They proceed in the order of their ballots, because a promise to a higher one
-//! would refuse all the others (DESIGN 4.3). This only delays answers, so safety does not depend on it.
+//! would refuse all the others (docs/internals/design/register.md). This only delays answers, so safety does not depend on it.
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;

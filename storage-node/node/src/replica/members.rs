@@ -1,9 +1,9 @@
 //! The partitions that this disk is a member of: as which replica, in which epoch, and whether it votes.
 //!
-//! An epoch is durable before anything is answered in it, and nothing is ever answered in an older one (DESIGN 4.11).
-//! While a newer epoch is being written, the membership is closed. The epoch's record follows everything admitted earlier in the log,
-//! so answers in the new epoch include all of that, durably. A sync that read while an Accept of the old epoch was still queued
-//! would miss it.
+//! An epoch is durable before anything is answered in it, and nothing is ever answered in an older one
+//! (docs/internals/design/moves.md). While a newer epoch is being written, the membership is closed. The epoch's record follows
+//! everything admitted earlier in the log, so answers in the new epoch include all of that, durably. A sync that read while an Accept
+//! of the old epoch was still queued would miss it.
 
 use super::PoolSlot;
 use parking_lot::{RwLock, RwLockReadGuard};

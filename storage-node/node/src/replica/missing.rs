@@ -1,5 +1,5 @@
 //! Chunks that an accepted manifest refers to and that this disk should have but lacks. They are fetched from the other replicas
-//! before any other repair (DESIGN 4.4).
+//! before any other repair (docs/internals/design/bodies.md).
 
 use super::DiskReplica;
 use super::chunks::verify;

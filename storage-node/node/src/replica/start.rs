@@ -1,5 +1,5 @@
-//! Each start of a disk is first recorded on the disk, and the disk may vote only once the control set has confirmed it (DESIGN
-//! 5).
+//! Each start of a disk is first recorded on the disk, and the disk may vote only once the control set has confirmed it
+//! (docs/internals/design/disks.md).
 //!
 //! This exposes an old copy of a disk (a rolled-back snapshot, a clone started twice): it does not know the start that the control
 //! set confirmed last. What is recorded, and when:

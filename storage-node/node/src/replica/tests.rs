@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! One disk's replica on a simulated disk, for the submodules to test against the rules of DESIGN 4.
+//! One disk's replica on a simulated disk, for the submodules to test against the rules of
+//! docs/internals/design/register.md.
 
 mod chunks;
 mod compared;

@@ -1,4 +1,5 @@
-//! Brings a new member of a partition up: what it adopts, then copies of what is known to be chosen (DESIGN 4.11).
+//! Brings a new member of a partition up: what it adopts, then copies of what is known to be chosen
+//! (docs/internals/design/moves.md).
 //!
 //! Every step is asked again until it is done.
 

@@ -1,5 +1,5 @@
-//! Finds chunks whose writers never came to their end, and deletes them (DESIGN 4.13): a plain read filters out the
-//! living, an identity write with a birth bound makes sure of the rest.
+//! Finds chunks whose writers never came to their end, and deletes them (docs/internals/design/garbage.md): a plain
+//! read filters out the living, an identity write with a birth bound makes sure of the rest.
 
 use super::message::{Answered, Caller, Process, Reply, Request, Shared, Value, content_of};
 use super::mutation::Mutation;

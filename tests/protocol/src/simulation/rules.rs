@@ -1,5 +1,6 @@
 //! The rules by which requests are judged: each key is in a bucket of its own, and each change of a bucket is a generation
-//! (DESIGN 4.14). Seen from outside: which are over, and whether anything is still carried out by one of those.
+//! (docs/internals/design/buckets.md). Seen from outside: which are over, and whether anything is still carried out by one
+//! of those.
 
 use crate::checkers::Violation;
 use ringfort_ring::id::Generation;

@@ -1,5 +1,5 @@
-//! Garbage collection (DESIGN 4.10, 4.12, 4.13): tombstones that all replicas hold, parts of finished uploads, chunks that
-//! nothing refers to or ever will, and whatever a removed bucket left behind.
+//! Garbage collection (docs/internals/design/garbage.md and bodies.md): tombstones that all replicas hold, parts of finished
+//! uploads, chunks that nothing refers to or ever will, and whatever a removed bucket left behind.
 //!
 //! A pass scans the disk's rows that may be garbage, then its chunks, a bounded piece at a time; chunks that do not fit into one
 //! pass are left for the next. The first member handles what all members hold. What only one may hold (a chunk whose deletion it

@@ -1,4 +1,5 @@
-//! Chunks that nothing refers to or ever will (DESIGN 4.13). A pass over a disk's chunks finds them: each records its owner.
+//! Chunks that nothing refers to or ever will (docs/internals/design/garbage.md). A pass over a disk's chunks finds them: each
+//! records its owner.
 //!
 //! Reads filter out the live ones: first of this disk's rows, then of the others'. A read never justifies a deletion, because a
 //! late writer may still refer to what it wrote. An unreferenced owner is dead only after an identity write that carried a birth

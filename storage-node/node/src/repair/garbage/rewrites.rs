@@ -1,4 +1,5 @@
-//! Finishes what a rewrite has left in a key, because its gateway died or a replica was behind (DESIGN 4.21).
+//! Finishes what a rewrite has left in a key, because its gateway died or a replica was behind
+//! (docs/internals/design/rewrites.md).
 
 use super::pass::Pass;
 use ringfort_coordinator::ReadError;

@@ -1,5 +1,6 @@
-//! Drops the old tombstones of one partition: surveys all members, raises the floor once, then drops (DESIGN 4.10). `ring`
-//! decides what may be dropped ([`collect`]); this module asks it and carries that out.
+//! Drops the old tombstones of one partition: surveys all members, raises the floor once, then drops
+//! (docs/internals/design/garbage.md). `ring` decides what may be dropped ([`collect`]); this module asks it and carries that
+//! out.
 
 use super::pass::Collector;
 use futures_util::future::join_all;

@@ -1,4 +1,4 @@
-//! The age of tombstones whose ballots are far ahead of the clock (DESIGN 4.16). Pure.
+//! The age of tombstones whose ballots are far ahead of the clock (docs/internals/design/clocks.md). Pure.
 //!
 //! After a start with a wrong date, all later ballots lie beyond that date and say nothing about age. The floor dates them
 //! instead: once it is raised on all members, every new write is above it, so whatever is at or below it is at least as old as

@@ -1,5 +1,5 @@
-//! Whether a row may be copied: only what a majority of the old members durably holds, with nothing above it (DESIGN
-//! 4.11). Pure.
+//! Whether a row may be copied: only what a majority of the old members durably holds, with nothing above it
+//! (docs/internals/design/moves.md). Pure.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::majority;

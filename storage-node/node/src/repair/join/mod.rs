@@ -1,5 +1,5 @@
-//! Copies the partitions that a disk has gained, so that their moves can finish (DESIGN 4.11): adopt, then rows, then chunks,
-//! then "synced". Each step is durable, and the copy restarts after a crash.
+//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md): adopt, then
+//! rows, then chunks, then "synced". Each step is durable, and the copy restarts after a crash.
 //!
 //! Works on a bounded batch of partitions at a time, with one pass over the old members' rows per batch. If no majority of a
 //! partition's old members answers, it is left for the next round; its contents are never guessed.

@@ -1,4 +1,4 @@
-//! Checks that the chunks of moved partitions have reached their new replicas (DESIGN 3).
+//! Checks that the chunks of moved partitions have reached their new replicas (docs/internals/design/placement.md).
 //!
 //! New members copied what a majority of the old ones reported. If one of those could not read a chunk and the other had missed
 //! it, only the third has it, and that may be the one leaving. So sums are compared, and if they differ, each chunk is checked. A

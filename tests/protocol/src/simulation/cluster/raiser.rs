@@ -1,5 +1,5 @@
 //! Changes the rules by which requests are judged, as a gateway does that removes a bucket: a majority of the partition has to
-//! hold the next generation (DESIGN 4.14).
+//! hold the next generation (docs/internals/design/buckets.md).
 
 use crate::simulation::message::{Answered, Caller, Process, Reply, Request};
 use crate::simulation::world::World;

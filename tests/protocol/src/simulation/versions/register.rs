@@ -13,7 +13,8 @@ use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value
 use ringfort_ring::register::reader::{Reader, Reading};
 use std::rc::Rc;
 
-/// After so many attempts, a read stops waiting for its clock and uses the ballot that replicas ask for (DESIGN 4.16).
+/// After so many attempts, a read stops waiting for its clock and uses the ballot that replicas ask for
+/// (docs/internals/design/clocks.md).
 const ATTEMPTS_BY_CLOCK: u64 = 50;
 
 /// What a change makes of the value that it finds.

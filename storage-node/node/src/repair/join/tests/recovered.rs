@@ -124,7 +124,7 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
     check(&cluster, 20..30).await;
 }
 
-/// DESIGN 4.11: with no majority of others left it comes back only by a recovery, as it reads.
+/// docs/internals/design/moves.md: with no majority of others left it comes back only by a recovery, as it reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     let cluster = Cluster::new().await;
