@@ -113,7 +113,7 @@ fn a_mistake_names_its_line_and_no_secret() {
         ("keys:\n  key:\n    secret: ${hunter2} # here".into(), "env"),
         ("keys:\n  key:\n    secret: # here\n    role: admin".into(), "no value"),
         ("keys:\n  key:\n    active: # here\n    role: admin".into(), "true or false"),
-        ("buckets:\n  one:\n    versioning: # here\n  two: {}".into(), "suspended"),
+        ("buckets:\n  one:\n    versioning: # here\n  two: {}".into(), "no value"),
         ("keys:\n  key: {secret: abc,hunter2} # here".into(), "comma"),
         ("keys:\n  key: {secret hunter2} # here".into(), "colon"),
         ("keys:\n  key:\n    secret: hunter2 # here".into(), "8 to 128"),
