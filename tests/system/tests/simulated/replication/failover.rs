@@ -82,7 +82,15 @@ fn a_planned_switch_and_back_loses_no_write() {
             assert!(!new.accepts_writes().await);
             let has_switched = Cell::new(false);
             let writing = async {
-                while !has_switched.get() && old.accepts_writes().await {
+                while !has_switched.get() {
+                    let answer = old.ask("PUT /bucket/probe", &[], "x").await;
+                    if !answer.status().is_success() {
+                        // A write that the fence meets half-way has no known outcome. Its retry is refused.
+                        let is_cut_off = answer.code() == "ServiceUnavailable";
+                        assert!(is_cut_off || answer.code() == READ_ONLY, "{answer:?}");
+                        assert!(!old.accepts_writes().await);
+                        break;
+                    }
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             };
