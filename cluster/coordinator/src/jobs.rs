@@ -6,7 +6,7 @@ use ringfort_jobs::{Clients, JobRunner, RateLimiter, report};
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
-use ringfort_wire::message::{GatewayJobs, ReportJobsRequest};
+use ringfort_wire::message::{GatewayJobs, ReportJobsRequest, ReportProcessRequest};
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl Coordinator {
         self.inner.gateway.get().is_some()
     }
 
-    /// Keeps reporting this process's jobs to the control set. Only a gateway without a node needs to.
+    /// Keeps reporting this process's jobs and health to the control set. Only a gateway without a node needs to.
     #[boxed]
     pub async fn report_jobs(self, id: NodeId, name: String) {
         self.inner.gateway.get_or_init(|| (id, name));
@@ -74,9 +74,14 @@ impl Coordinator {
         }
         while let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) {
             let (control, _) = layout.control_ids();
-            let calls = control
-                .into_iter()
-                .map(|node| self.ask_node(node, own.report.clone()));
+            let (jobs, report) = (own.report, self.process_report());
+            let (this, both) = (&self, &ReportProcessRequest { jobs, report });
+            let calls = control.into_iter().map(|node| async move {
+                match this.ask_node(node, both.clone()).await {
+                    Err(CallError::Refused(_)) => this.ask_node(node, both.jobs.clone()).await,
+                    reply => reply,
+                }
+            });
             let replies = join_all(calls).await;
             // Nodes of older releases refuse the report, which is expected during an upgrade.
             if !replies

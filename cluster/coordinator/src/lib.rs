@@ -35,6 +35,7 @@ pub mod metrics;
 mod outboxes;
 mod owners;
 mod parts;
+mod process;
 mod propose;
 mod raise;
 mod read;
@@ -185,6 +186,7 @@ struct Inner {
     rewrite_limiter: RateLimiter,
     /// The id and name under which a gateway reports its jobs.
     gateway: OnceLock<(NodeId, String)>,
+    reporters: process::Reporters,
     version_cache: owners::VersionCache,
     repairs: Arc<Semaphore>,
     rechecks: RecheckQueue,
@@ -238,6 +240,7 @@ impl Coordinator {
                 rewrite_limiter: RateLimiter::default().yielding_to(&clients, floor),
                 clients,
                 gateway: OnceLock::new(),
+                reporters: process::Reporters::default(),
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),

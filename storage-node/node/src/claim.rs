@@ -10,7 +10,7 @@ use ringfort_ring::id::{Epoch, Era, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest};
+use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest, DiskFault};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,11 +140,11 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
         Ok(Ok(())) => true,
         Ok(Err(error)) => {
             tracing::error!(%error, disk = %disk.id(), "a disk cannot vote");
-            disk.start().refuse(error.to_string());
+            disk.start().refuse(DiskFault::Failed, error.to_string());
             false
         }
         Err(error) => {
-            disk.start().refuse(error.to_string());
+            disk.start().refuse(DiskFault::Failed, error.to_string());
             false
         }
     }
@@ -168,7 +168,7 @@ async fn reset_old_copy(
         Ok(()) => Some(version),
         Err(error) => {
             tracing::error!(%error, disk = %disk.id(), "cannot discard the data of an old copy of a disk");
-            disk.start().refuse(error.to_string());
+            disk.start().refuse(DiskFault::Failed, error.to_string());
             None
         }
     }
@@ -180,6 +180,6 @@ fn refuse_old_copy(disk: &DiskReplica) {
                        its partitions to restore them: bring back its newer copy, or the other disks";
     if disk.is_over().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
-        disk.start().refuse(WHY.to_owned());
+        disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());
     }
 }

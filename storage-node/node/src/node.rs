@@ -27,8 +27,8 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
-    DiskScrub, DiskStatus, JobStatus, ReportTrafficRequest, StartScrubReply, StartScrubRequest,
-    TrafficHistory,
+    DiskFault, DiskScrub, DiskStatus, JobStatus, ProcessReport, ReportTrafficRequest,
+    StartScrubReply, StartScrubRequest, TrafficHistory,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -231,7 +231,7 @@ impl Node {
     pub fn disk_statuses(&self) -> Vec<DiskStatus> {
         let open = self.inner.disks.iter().map(DiskReplica::status);
         let failed = self.inner.disks.slots().iter().filter_map(Slot::trouble);
-        let failed = failed.map(|(id, why)| DiskStatus {
+        let failed = failed.map(|(id, _, why)| DiskStatus {
             id: id
                 .or_else(|| self.inner.disks.only_missing())
                 .unwrap_or_default(),
@@ -246,6 +246,21 @@ impl Node {
             recovery: Vec::new(),
         });
         open.chain(failed).collect()
+    }
+
+    /// Why each of those that take no writes does not.
+    pub(crate) fn disk_faults(&self) -> Vec<(DiskId, DiskFault)> {
+        let (disks, layout) = (&self.inner.disks, self.layout());
+        let owner = |disk| Some(layout.as_ref()?.node_of(disk)?.id);
+        let open = disks.iter().filter_map(|disk| match disk.fault()?.0 {
+            _ if owner(disk.id()).is_some_and(|it| it != self.id()) => {
+                Some((disk.id(), DiskFault::Misplaced))
+            }
+            fault => Some((disk.id(), fault)),
+        });
+        let id = |id: Option<DiskId>| id.or_else(|| disks.only_missing()).unwrap_or_default();
+        let failed = disks.slots().iter().filter_map(Slot::trouble);
+        open.chain(failed.map(|it| (id(it.0), it.1))).collect()
     }
 
     /// What its sweeps have found and done since the node started.
@@ -373,6 +388,12 @@ impl Node {
         coordinator
             .map(|it| it.jobs().statuses())
             .unwrap_or_default()
+    }
+
+    pub(crate) fn process_report(&self) -> ProcessReport {
+        let coordinator = self.inner.coordinator.get();
+        let report = coordinator.map(|it| it.process_report());
+        report.unwrap_or_default()
     }
 
     pub(crate) fn gateway_reports(&self) -> &GatewayReports {

@@ -7,6 +7,7 @@ use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::unused_disk;
+use ringfort_wire::message::DiskFault;
 
 /// A disk with less than so many hundredths of its file system free is nearly full.
 const NEARLY_PERCENT: u64 = 10;
@@ -52,7 +53,9 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
         ),
         None => return None,
     };
-    let finding = problem(code, &disk.id, what, remedy_for_dead(status, node, disk));
+    let remedy = remedy_for_intact(status, node, disk);
+    let remedy = remedy.unwrap_or_else(|| remedy_for_dead(status, node, disk));
+    let finding = problem(code, &disk.id, what, remedy);
     Some(finding.risking(if disk.partitions > 0 {
         FEWER_COPIES
     } else {
@@ -115,6 +118,37 @@ fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
 fn is_rebuild_confirmed(status: &ClusterStatus) -> bool {
     let is_in_doubt = |damage: &DamageState| damage.has_suspicions() || damage.error.is_some();
     status.replication.is_whole && !status.damage.as_ref().is_some_and(is_in_doubt)
+}
+
+/// What to do about a disk whose device is not at fault.
+fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<String> {
+    let node = &node.name;
+    Some(match disk.fault.filter(|_| disk.standing != "out")? {
+        DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,
+        DiskFault::Opening => {
+            format!("Wait, and do not restart {node}: its log shows the progress.")
+        }
+        DiskFault::Unconfirmed => format!(
+            "Leave the disk as it is. It serves once most of the control set ({}) run, reach each other and can write to their \
+             --data folders.",
+            status.control.members.join(", ")
+        ),
+        DiskFault::OldCopy => {
+            "Keep the disk. Bring back its newer copy, or the other disks.".to_owned()
+        }
+        DiskFault::Superseded => format!(
+            "Stop the other machine that runs as {node}, then restart this one. Keep both disks until then."
+        ),
+        DiskFault::Misplaced => {
+            let (owner, _) = status
+                .disks()
+                .find(|(_, it)| it.id == disk.id && it.is_in_layout)?;
+            format!(
+                "It belongs to node {}. Stop {node}, and move the disk back.",
+                owner.name
+            )
+        }
+    })
 }
 
 fn remedy_for_dead(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> String {

@@ -8,6 +8,7 @@ use crate::health::{
 };
 use crate::redundancy::{DiskBacklogState, RepairProgress};
 use crate::replication::LinkInfo;
+use ringfort_wire::message::{DiskFault, ProcessState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -116,6 +117,9 @@ pub struct ClusterStatus {
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,
+    /// What each process has reported about itself. Older releases report nothing.
+    #[serde(skip)]
+    pub processes: Vec<ProcessState>,
     /// The address from which another cluster keeps calling this process. Gathered only for the health report.
     #[serde(skip)]
     pub foreign_caller: Option<std::net::IpAddr>,
@@ -221,6 +225,9 @@ pub struct DiskState {
     pub partitions: u64,
     /// Why it takes no writes; `None`: it does, or its node did not answer.
     pub writes_closed: Option<String>,
+    /// What kind of reason that is; `None` also if its node runs an older release.
+    #[serde(skip)]
+    pub fault: Option<DiskFault>,
     /// Registers.
     pub rows: u64,
     /// Chunks.

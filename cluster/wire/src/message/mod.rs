@@ -15,6 +15,7 @@ mod health;
 mod jobs;
 mod keyring;
 mod list;
+mod process;
 mod recovery;
 mod register;
 mod release;
@@ -40,6 +41,7 @@ pub use health::*;
 pub use jobs::*;
 pub use keyring::*;
 pub use list::*;
+pub use process::*;
 pub use recovery::*;
 pub use register::*;
 pub use release::*;
@@ -272,6 +274,10 @@ requests! {
     70 ListJobs(ListJobsRequest) -> ListJobsReply;
     /// Remember a gateway's background jobs.
     71 ReportJobs(ReportJobsRequest) -> ReportJobsReply;
+    /// The health of the processes that a node knows of.
+    72 ListProcesses(ListProcessesRequest) -> ListProcessesReply;
+    /// Remember a gateway's background jobs and its health.
+    73 ReportProcess(ReportProcessRequest) -> ReportJobsReply;
     /// Add a gateway's recent traffic to the node's history. Requires feature level 3.
     120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
     /// That history. Requires feature level 3.

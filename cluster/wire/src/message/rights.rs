@@ -47,6 +47,8 @@ impl Request {
             | Self::GarbageStatus(_)
             | Self::ListJobs(_)
             | Self::ReportJobs(_)
+            | Self::ListProcesses(_)
+            | Self::ReportProcess(_)
             | Self::StartScrub(_)
             | Self::ScrubStatus(_)
             | Self::ReportTraffic(_)

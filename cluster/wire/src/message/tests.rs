@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 64] = [
+const KINDS: [(u16, &str); 66] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -384,6 +384,8 @@ const KINDS: [(u16, &str); 64] = [
     (63, "Withdraw"),
     (70, "ListJobs"),
     (71, "ReportJobs"),
+    (72, "ListProcesses"),
+    (73, "ReportProcess"),
     (120, "ReportTraffic"),
     (121, "ReadTraffic"),
     (130, "SurveyFeeds"),

@@ -15,6 +15,7 @@ use ringfort_ring::id::{BootId, DiskId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::message::DiskFault;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -71,19 +72,25 @@ impl Slot {
     }
 
     /// Why the disk is unavailable, for an operator; `None` if it is open.
-    pub(super) fn trouble(&self) -> Option<(Option<DiskId>, String)> {
+    pub(super) fn trouble(&self) -> Option<(Option<DiskId>, DiskFault, String)> {
         if self.disk().is_some() {
             return None;
         }
         let folder = self.folder.display();
         let hang = self.watchdog.condition().reason();
+        let fault = match (&hang, self.failure(), self.id.get()) {
+            (Some(_), ..) => DiskFault::Unresponsive,
+            (_, None, _) => DiskFault::Opening,
+            (_, Some(NodeStartError::Folder { .. }), None) => DiskFault::NotMounted,
+            _ => DiskFault::Failed,
+        };
         let why = match hang.or_else(|| self.failure().map(|it| it.to_string())) {
             Some(why) => format!("cannot open {folder}: {why}"),
             None => format!(
                 "{folder} is still being opened: its index is being rebuilt, or the disk hangs; the node's log says which"
             ),
         };
-        Some((self.id.get().copied(), why))
+        Some((self.id.get().copied(), fault, why))
     }
 }
 

@@ -49,7 +49,7 @@ use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::message::{DiskClaim, DiskStatus, SyncStatusReply};
+use ringfort_wire::message::{DiskClaim, DiskFault, DiskStatus, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};
 use std::sync::Arc;
@@ -155,7 +155,9 @@ impl DiskReplica {
             self.inner.members.leave_all();
             let why = "another copy of this disk has started, and replaces this one";
             tracing::error!(disk = %self.id(), "{why}");
-            self.inner.start.refuse(why.to_owned());
+            self.inner
+                .start
+                .refuse(DiskFault::Superseded, why.to_owned());
             return Ok(());
         }
         self.inner.members.adopt(&self.inner.engine, layout).await
@@ -173,15 +175,21 @@ impl DiskReplica {
 
     /// Why this disk is out of service; `None` if it is serving, or will be.
     pub(crate) fn is_over(&self) -> Option<String> {
-        match self.inner.start.standing() {
-            StartStanding::Refused(why) => Some(why),
-            StartStanding::Asking | StartStanding::Taken => {
-                let engine = &self.inner.engine;
-                engine
-                    .stats()
-                    .writes_closed
-                    .or_else(|| engine.unavailable())
-            }
+        let (fault, why) = self.fault()?;
+        (fault != DiskFault::Unconfirmed).then_some(why)
+    }
+
+    /// Why this disk takes no writes now.
+    pub(crate) fn fault(&self) -> Option<(DiskFault, String)> {
+        const ASKING: &str =
+            "waiting for the control set to confirm that this is the newest copy of the disk";
+        let (engine, standing) = (&self.inner.engine, self.inner.start.standing());
+        match (standing, engine.stats().writes_closed, engine.unavailable()) {
+            (StartStanding::Refused(fault, why), ..) => Some((fault, why)),
+            (_, Some(why), _) => Some((DiskFault::Failed, why)),
+            (.., Some(why)) => Some((DiskFault::Unresponsive, why)),
+            (StartStanding::Asking, ..) => Some((DiskFault::Unconfirmed, ASKING.to_owned())),
+            (StartStanding::Taken, ..) => None,
         }
     }
 
@@ -295,14 +303,9 @@ impl DiskReplica {
 
     pub(crate) fn status(&self) -> DiskStatus {
         let stats = self.inner.engine.stats();
-        let asking = || {
-            "waiting for the control set to confirm that this is the newest copy of the disk"
-                .to_owned()
-        };
-        let is_asking = self.inner.start.standing() == StartStanding::Asking;
         DiskStatus {
             id: self.id(),
-            writes_closed: self.is_over().or_else(|| is_asking.then(asking)),
+            writes_closed: self.fault().map(|(_, why)| why),
             rows: stats.rows,
             chunks: stats.chunks,
             live_bytes: stats.live_bytes,

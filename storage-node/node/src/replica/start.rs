@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use ringfort_control::checksummed;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
 use ringfort_ring::id::{BootId, Era};
+use ringfort_wire::message::DiskFault;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,7 +43,7 @@ pub(crate) enum StartStanding {
     /// It may vote.
     Taken,
     /// It may not vote; the text tells an operator why.
-    Refused(String),
+    Refused(DiskFault, String),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -130,8 +131,8 @@ impl Start {
     }
 
     /// Bars this start from voting, for the given reason.
-    pub(crate) fn refuse(&self, why: String) {
-        *self.standing.lock() = StartStanding::Refused(why);
+    pub(crate) fn refuse(&self, fault: DiskFault, why: String) {
+        *self.standing.lock() = StartStanding::Refused(fault, why);
     }
 
     /// Notes that the disk was an old copy of itself when it started.

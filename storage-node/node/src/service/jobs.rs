@@ -1,10 +1,13 @@
-//! Lists the background jobs of a node's process, and keeps the reports of gateways in memory.
+//! Lists the background jobs and the health of a node's process, and keeps the reports of gateways in memory.
 
 use crate::node::Node;
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::message::{GatewayJobs, ListJobsReply, ReportJobsReply, ReportJobsRequest};
+use ringfort_wire::message::{
+    GatewayJobs, ListJobsReply, ListProcessesReply, ProcessReport, ProcessState, ReportJobsReply,
+    ReportJobsRequest,
+};
 use ringfort_wire::transport::Peer;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,14 +19,15 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const REPORT_MAX_BYTES: usize = 32 << 10;
 
 /// The latest report of each gateway, and when it arrived.
-pub(crate) type GatewayReports = Mutex<BTreeMap<NodeId, (Instant, ReportJobsRequest)>>;
+pub(crate) type GatewayReports =
+    Mutex<BTreeMap<NodeId, (Instant, ReportJobsRequest, Option<ProcessReport>)>>;
 
 pub(super) fn list(node: &Node) -> ListJobsReply {
     let reports = node.gateway_reports().lock();
     let recent = reports
         .iter()
-        .filter(|(_, (at, _))| at.elapsed() < FORGOTTEN_AFTER);
-    let gateways = recent.map(|(id, (at, report))| GatewayJobs {
+        .filter(|(_, (at, ..))| at.elapsed() < FORGOTTEN_AFTER);
+    let gateways = recent.map(|(id, (at, report, _))| GatewayJobs {
         id: *id,
         age_s: at.elapsed().as_secs(),
         report: report.clone(),
@@ -34,10 +38,29 @@ pub(super) fn list(node: &Node) -> ListJobsReply {
     }
 }
 
+pub(super) fn list_processes(node: &Node) -> ListProcessesReply {
+    let (own, faults) = (node.process_report(), node.disk_faults());
+    let reports = node.gateway_reports().lock();
+    let gateways = reports.iter().filter_map(|(id, (at, jobs, report))| {
+        Some(ProcessState {
+            id: *id,
+            name: jobs.name.clone(),
+            age_s: at.elapsed().as_secs(),
+            report: report.clone().filter(|_| at.elapsed() < FORGOTTEN_AFTER)?,
+        })
+    });
+    ListProcessesReply {
+        own,
+        faults,
+        gateways: gateways.collect(),
+    }
+}
+
 pub(super) fn record(
     node: &Node,
     peer: &Peer,
     report: ReportJobsRequest,
+    health: Option<ProcessReport>,
 ) -> Result<ReportJobsReply, NodeError> {
     let Peer::Gateway(id) = peer else {
         return Err(NodeError::new(
@@ -45,14 +68,16 @@ pub(super) fn record(
             "only gateways report their jobs",
         ));
     };
-    if !postcard::to_allocvec(&report).is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES) {
+    if !postcard::to_allocvec(&(&report, &health))
+        .is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES)
+    {
         return Err(NodeError::new(
             NodeErrorCode::Malformed,
             "the report is too large",
         ));
     }
     let mut reports = node.gateway_reports().lock();
-    reports.retain(|_, (at, _)| at.elapsed() < FORGOTTEN_AFTER);
-    reports.insert(*id, (Instant::now(), report));
+    reports.retain(|_, (at, ..)| at.elapsed() < FORGOTTEN_AFTER);
+    reports.insert(*id, (Instant::now(), report, health));
     Ok(ReportJobsReply {})
 }

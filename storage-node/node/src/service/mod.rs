@@ -196,8 +196,13 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         }
         Request::GarbageStatus(_) => plain(Response::GarbageStatus(garbage_status(node))),
         Request::ListJobs(_) => plain(Response::ListJobs(jobs::list(node))),
-        Request::ReportJobs(report) => {
-            plain(Response::ReportJobs(jobs::record(node, peer, report)?))
+        Request::ReportJobs(report) => plain(Response::ReportJobs(jobs::record(
+            node, peer, report, None,
+        )?)),
+        Request::ListProcesses(_) => plain(Response::ListProcesses(jobs::list_processes(node))),
+        Request::ReportProcess(it) => {
+            let reply = jobs::record(node, peer, it.jobs, Some(it.report))?;
+            plain(Response::ReportProcess(reply))
         }
         Request::NodeHealth(_) => plain(Response::NodeHealth(health::node_health(node))),
         Request::ClusterHealth(_) => plain(Response::ClusterHealth(health::cluster_health(node))),

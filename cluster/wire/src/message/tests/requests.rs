@@ -266,6 +266,14 @@ impl Filling {
                 name: self.text.clone(),
                 jobs: self.jobs(),
             }),
+            Request::ListProcesses(ListProcessesRequest {}),
+            Request::ReportProcess(ReportProcessRequest {
+                jobs: ReportJobsRequest {
+                    name: self.text.clone(),
+                    jobs: self.jobs(),
+                },
+                report: ProcessReport::default(),
+            }),
             Request::ReportTraffic(ReportTrafficRequest {
                 interval: self.number,
                 counts: Box::default(),

@@ -331,6 +331,8 @@ impl Filling {
                 gateways: Vec::new(),
             }),
             Response::ReportJobs(ReportJobsReply {}),
+            Response::ListProcesses(ListProcessesReply::default()),
+            Response::ReportProcess(ReportJobsReply {}),
             Response::ReportTraffic(ReportTrafficReply {}),
             Response::ReadTraffic(TrafficHistory(
                 [(self.number, TrafficCounts::default())].into(),

@@ -229,7 +229,9 @@ async fn everything_is_due_when_counts_cannot_be_trusted() {
     assert_eq!(rig.sweep(None).await, (ALL, 0));
     rig.disk(1).adopt_layout(&rig.layout).await.unwrap();
     assert_eq!(rig.sweep(None).await, (ALL, 0));
-    rig.disk(1).start().refuse(String::new());
+    rig.disk(1)
+        .start()
+        .refuse(ringfort_wire::message::DiskFault::Failed, String::new());
     assert_eq!(rig.sweep(None).await, (ALL, 0));
 }
 

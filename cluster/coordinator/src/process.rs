@@ -1,0 +1,59 @@
+//! The health of the coordinator's process, and that of all others.
+
+use crate::Coordinator;
+use parking_lot::RwLock;
+use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_wire::message::{DiskFault, ListProcessesRequest, ProcessReport, ProcessState};
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
+
+pub(super) type Reporters = RwLock<Vec<Box<dyn Fn(&mut ProcessReport) + Send + Sync>>>;
+
+impl Coordinator {
+    /// Lets a part of the process fill in its share of every report. `fill` must neither block nor own the coordinator.
+    pub fn add_reporter(&self, fill: impl Fn(&mut ProcessReport) + Send + Sync + 'static) {
+        self.inner.reporters.write().push(Box::new(fill));
+    }
+
+    /// The health of this process.
+    #[must_use]
+    pub fn process_report(&self) -> ProcessReport {
+        let mut report = ProcessReport {
+            clock_ms: self.environment().now_ms(),
+            ..ProcessReport::default()
+        };
+        for fill in self.inner.reporters.read().iter() {
+            fill(&mut report);
+        }
+        report
+    }
+
+    /// The newest report of each process, by name, and the faults of the nodes' disks.
+    #[boxed]
+    pub async fn process_reports(
+        &self,
+    ) -> (Vec<ProcessState>, BTreeMap<(NodeId, DiskId), DiskFault>) {
+        let state = |(id, name), report| ProcessState {
+            id,
+            name,
+            age_s: 0,
+            report,
+        };
+        let (layout, mut faults) = (self.layout(), BTreeMap::new());
+        let replies = self.ask_all_nodes(&ListProcessesRequest {}).await;
+        let own = self.inner.gateway.get().cloned();
+        let mut all = Vec::from_iter(own.map(|it| state(it, self.process_report())));
+        for (node, reply) in replies {
+            let Ok(reply) = reply else { continue };
+            faults.extend(reply.faults.iter().map(|it| ((node, it.0), it.1)));
+            let id = reply.own.node.unwrap_or(node);
+            let entry = layout.as_ref().and_then(|it| it.node(id).or(it.node(node)));
+            all.extend(entry.map(|(_, it)| state((id, it.name.clone()), reply.own)));
+            all.extend(reply.gateways);
+        }
+        all.sort_by_key(|it| (it.id, it.age_s));
+        all.dedup_by_key(|it| it.id);
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        (all, faults)
+    }
+}
