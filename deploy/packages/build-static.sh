@@ -23,6 +23,6 @@ export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static $same"
 export "CFLAGS_$upper=-ffile-prefix-map=$cargo_home=/cargo -ffile-prefix-map=$target=/target"
 export CARGO_PROFILE_RELEASE_STRIP=debuginfo
 # Saves about a tenth of the CPU time of small requests. It doubles the build time, so `cargo build --release` goes without.
-export CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
+export CARGO_PROFILE_RELEASE_LTO=fat
 cargo rustc --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c >&2
 echo "$target/$triple/release/ringfort"

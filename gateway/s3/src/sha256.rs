@@ -50,11 +50,12 @@ impl Hmac {
 /// Reads a hash or a signature from 64 hex digits of either case. The digits are random, so it avoids branching on them.
 pub(crate) fn from_hex(digits: &[u8]) -> Option<[u8; 32]> {
     let digits: &[u8; 64] = digits.try_into().ok()?;
-    let valid = digits.iter().filter(|digit| digit.is_ascii_hexdigit());
+    let is_valid = digits
+        .iter()
+        .fold(true, |all, digit| all & digit.is_ascii_hexdigit());
     // Only letters have bit 6 set, and their low bits count from 1.
     let value = |at: usize| (digits[at] & 0xf) + 9 * (digits[at] >> 6);
-    (valid.count() == digits.len())
-        .then(|| std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1)))
+    is_valid.then(|| std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1)))
 }
 
 fn array(hash: &[u8]) -> [u8; 32] {

@@ -412,16 +412,29 @@ fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());
     }
-    // Count instead of searching: without an early exit, many bytes are checked at once.
-    let is_control = |byte: &&u8| (**byte < b' ' && **byte != b'\t') || **byte == 0x7f;
-    if value.iter().filter(is_control).count() > 0 {
+    // Without an early exit, many bytes are checked at once.
+    let is_control = |byte: u8| (byte < b' ') & (byte != b'\t') | (byte == 0x7f);
+    if value
+        .iter()
+        .fold(false, |any, byte| any | is_control(*byte))
+    {
         return Err(malformed());
     }
     Ok((name, value.trim_ascii()))
 }
 
 fn is_token(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'-' || b"!#$%&'*+.^_`|~".contains(&byte)
+    static IS_TOKEN: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = b'!';
+        while byte <= b'~' {
+            let is_delimiter = matches!(byte, b'"' | b'(' | b')' | b',' | b'/' | b':'..=b'@' | b'['..=b']' | b'{' | b'}');
+            table[byte as usize] = !is_delimiter;
+            byte += 1;
+        }
+        table
+    };
+    IS_TOKEN[usize::from(byte)]
 }
 
 #[derive(Default)]

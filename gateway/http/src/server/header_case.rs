@@ -41,50 +41,25 @@ const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
     Vary:\r\n\
     \r\n";
 
-/// All that most responses need. It includes the names that hyper may add.
-const SHORT_SAMPLE: &str = "PUT / HTTP/1.1\r\n\
-    Accept-Ranges:\r\n\
-    Connection:\r\n\
-    Content-Length: 0\r\n\
-    Content-Type:\r\n\
-    Date:\r\n\
-    ETag:\r\n\
-    Last-Modified:\r\n\
-    Server:\r\n\
-    Transfer-Encoding: chunked\r\n\
-    \r\n";
-
 thread_local! {
     // Each response needs a clone, which counts a reference for every name. Threads would contend for a shared count.
-    static ALL_SPELLINGS: Extensions = parse_sample(SAMPLE);
-    static USUAL_SPELLINGS: Extensions = parse_sample(SHORT_SAMPLE);
+    static SPELLINGS: Extensions = parse_sample();
 }
 
 /// Makes hyper write the response's header names in AWS's case.
 pub(super) fn with_aws_case<B>(mut response: Response<B>) -> Response<B> {
-    let spellings = match response.headers().keys().all(is_usual) {
-        true => USUAL_SPELLINGS.with(Extensions::clone),
-        false => ALL_SPELLINGS.with(Extensions::clone),
-    };
+    let spellings = SPELLINGS.with(Extensions::clone);
     response.extensions_mut().extend(spellings);
     response
 }
 
-fn is_usual(name: &HeaderName) -> bool {
-    match name.as_str() {
-        "accept-ranges" | "content-length" | "content-type" | "etag" | "last-modified"
-        | "server" => true,
-        other => other.starts_with("x-"),
-    }
-}
-
-fn parse_sample(sample: &'static str) -> Extensions {
+fn parse_sample() -> Extensions {
     let parsed = Cell::new(Extensions::new());
     let service = service_fn(|request: Request<Incoming>| {
         parsed.set(request.into_parts().0.extensions);
         std::future::pending::<Result<Response<String>, Infallible>>()
     });
-    let stream = tokio::io::join(sample.as_bytes(), Vec::<u8>::new());
+    let stream = tokio::io::join(SAMPLE.as_bytes(), Vec::<u8>::new());
     // The stream is always ready, so one poll reaches the service. How the connection ends does not matter.
     let _ = http1::Builder::new()
         .preserve_header_case(true)

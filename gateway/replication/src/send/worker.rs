@@ -8,8 +8,7 @@ use crate::send::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
 use ringfort_admin_api::replication::LinkInfo;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::CachedPoll;
+use ringfort_catalog::{Bucket, CachedPoll};
 use ringfort_feed::{Consumer, Delivery, Gap};
 use ringfort_jobs::{
     Backoff, Interrupted, ItemName, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
