@@ -1,13 +1,37 @@
 # Installs missing build tools for run-server and run-tests. Rust comes from rustup, in the version that
 # rust-toolchain.toml names. Node.js comes from nodejs.org, or from NODEJS_ORG_MIRROR.
 
-# need_packages PACKAGE...: installs the Debian packages that are missing. Only root can; others are told the command.
+# Older releases of macOS have only `shasum`.
+if command -v sha256sum >/dev/null; then sha256=(sha256sum); else sha256=(shasum -a 256); fi
+
+# has_package PACKAGE: whether this machine has what a Debian package provides, from any source.
+has_package() {
+  local PATH=$PATH:/usr/sbin:/sbin
+  dpkg-query -W -f '${db:Status-Status}\n' "$1" | grep -qx installed && return 0
+  case $1 in
+    ca-certificates) [ -s /etc/ssl/cert.pem ] || [ -s /etc/ssl/certs/ca-certificates.crt ] || [ -s /etc/pki/tls/cert.pem ] ;;
+    e2fsprogs) command -v mkfs.ext4 ;;
+    iproute2) command -v ip ;;
+    maven) command -v mvn ;;
+    nftables) command -v nft ;;
+    procps) command -v pgrep ;;
+    python3-venv) python3 -c 'import ensurepip, venv' ;;
+    util-linux) command -v unshare ;;
+    *) command -v "$1" ;;
+  esac
+} >/dev/null 2>&1
+
+# need_packages PACKAGE...: installs those that are missing. That needs root and apt-get; others are told what to install.
 need_packages() {
   local missing=() package
   for package in "$@"; do
-    dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
+    has_package "$package" || missing+=("$package")
   done
   [ ${#missing[@]} -eq 0 ] && return 0
+  if ! command -v apt-get >/dev/null; then
+    echo "Install these with your package manager (the names are Debian's), and run this again: ${missing[*]}"
+    return 1
+  fi
   if [ "$(id -u)" -ne 0 ]; then
     echo "These Debian packages are missing. Install them: sudo apt-get install ${missing[*]}"
     return 1
@@ -103,7 +127,7 @@ has_node() {
 need_node() {
   has_node && return 0
   local version=v22.20.0 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ringfort name
-  name=node-$version-linux-$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
+  name=node-$version-$(uname -s | tr '[:upper:]' '[:lower:]')-$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
   if [ ! -d "$cache/$name" ]; then
     command -v curl >/dev/null || need_packages curl ca-certificates || return 1
     echo "Installing Node.js into $cache/$name"
@@ -121,6 +145,6 @@ download_node() (
   trap 'rm -rf "$draft"' EXIT
   cd "$draft" &&
     curl --proto-redir '=https' --connect-timeout 15 --speed-time 60 --fail-early -sSfL -O "$1/SHASUMS256.txt" -O "$1/$2.tar.gz" &&
-    grep " $2.tar.gz$" SHASUMS256.txt | sha256sum --check --quiet &&
+    grep " $2.tar.gz$" SHASUMS256.txt | "${sha256[@]}" -c - >/dev/null &&
     tar -xzf "$2.tar.gz" --no-same-owner && mv -T "$2" "$3/$2"
 )

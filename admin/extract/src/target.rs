@@ -240,7 +240,7 @@ impl<'a> Target<'a> {
     /// The report was opened before any draft, so its handle hears of their failed writes.
     fn sync(&self) -> io::Result<()> {
         if !self.skips_syncs {
-            rustix::fs::syncfs(self.report.get_ref())?;
+            ringfort_os::sync_file_system(self.report.get_ref())?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A payload that the kernel sends straight from the page cache, with `sendfile`.
 
 use crate::blocking::wait_in_place;
-use rustix::fs::{Mode, OFlags, sendfile};
+use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -75,8 +75,7 @@ impl FileRange {
     }
 
     fn send_some(&mut self, to: &impl AsFd) -> io::Result<()> {
-        let send = || sendfile(to, &*self.file, Some(&mut self.offset), self.left);
-        let count = rustix::io::retry_on_intr(send)?;
+        let count = ringfort_os::send_file(to.as_fd(), &self.file, &mut self.offset, self.left)?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

@@ -4,7 +4,7 @@
 //! has to be pinned; in huge pages it is two.
 
 use super::{Spares, size_for};
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 use parking_lot::Mutex;
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -39,11 +39,7 @@ impl AlignedBuffer {
         let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE_BYTES;
         // A chunk's tags make it a little longer than its huge pages. They must not take a whole one.
         let huge = size - size % HUGE_PAGE_BYTES;
-        let advise = || {
-            memory.advise(Advice::NoHugePage)?;
-            memory.advise_range(Advice::HugePage, start, huge)
-        };
-        if is_new && let Err(error) = advise() {
+        if is_new && let Err(error) = ringfort_os::use_huge_pages(&memory, start, huge) {
             tracing::debug!(%error, "cannot use huge pages");
         }
         Ok(Self {

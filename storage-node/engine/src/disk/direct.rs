@@ -8,7 +8,6 @@
 
 use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
-use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -31,10 +30,9 @@ impl DirectFile {
         if len_bytes < WRITE_MIN_BYTES as u64 {
             return None;
         }
-        let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
-        rustix::fs::open(path, flags, Mode::empty())
+        ringfort_os::open_direct(path)
             .inspect_err(|error| tracing::debug!(%error, "cannot bypass the page cache"))
-            .map(|handle| Self(handle.into()))
+            .map(Self)
             .ok()
     }
 

@@ -10,11 +10,10 @@
 use crate::disk::direct::DirectFile;
 use crate::disk::{Disk, DiskFile};
 use ringfort_wire::file_range::FileRange;
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock, fstatvfs, fsync};
-use rustix::io::{ReadWriteFlags, preadv2};
+use rustix::fs::{FlockOperation, flock, fstatvfs};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -39,9 +38,11 @@ static FREED_AT_ONCE_BYTES: LazyLock<u64> = LazyLock::new(|| {
 /// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
 /// the limit stays as it is.
 pub fn raise_files_max() {
+    // macOS has no hard limit, but may refuse more than this.
+    const OPEN_MAX: u64 = 10_240;
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
-        current: limit.maximum,
+        current: limit.maximum.or(limit.current.map(|now| now.max(OPEN_MAX))),
         ..limit
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
@@ -73,7 +74,7 @@ impl OsDisk {
                 } else {
                     parent
                 };
-                fsync(File::open(parent)?)?;
+                File::open(parent)?.sync_all()?;
             }
         }
         let lock = OpenOptions::new()
@@ -138,22 +139,11 @@ impl Disk for OsDisk {
             .mode(0o600)
             .open(&path)?;
         if len_bytes > 0
-            && let Err(error) = fallocate(&file, FallocateFlags::empty(), 0, len_bytes)
+            && let Err(error) = ringfort_os::preallocate(&file, len_bytes)
         {
-            let is_unsupported = matches!(
-                error,
-                rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS
-            );
-            let result = if is_unsupported {
-                file.set_len(len_bytes)
-            } else {
-                Err(error.into())
-            };
-            if let Err(error) = result {
-                // Best effort: the caller gets the first error, and an empty file is harmless.
-                drop(std::fs::remove_file(&path));
-                return Err(error);
-            }
+            // Best effort: the caller gets the first error, and an empty file is harmless.
+            drop(std::fs::remove_file(&path));
+            return Err(error);
         }
         let direct = DirectFile::open(&path, len_bytes);
         Ok(Arc::new(OsFile::new(file, direct)?))
@@ -180,7 +170,7 @@ impl Disk for OsDisk {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        Ok(fsync(&self.directory)?)
+        self.directory.sync_all()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
@@ -258,9 +248,7 @@ impl DiskFile for OsFile {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
-        let len = into.len();
-        let mut parts = [IoSliceMut::new(into)];
-        preadv2(&self.file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
+        ringfort_os::read_cached_at(&self.file, offset, into)
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
@@ -276,7 +264,7 @@ impl DiskFile for OsFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        Ok(fdatasync(&self.file)?)
+        self.file.sync_data()
     }
 
     fn len(&self) -> io::Result<u64> {

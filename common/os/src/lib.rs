@@ -1,0 +1,20 @@
+//! The system calls that only Linux has, and what other systems use instead. Both modules have the same functions.
+//!
+//! A call that only saves time fails with `Unsupported` elsewhere. Its callers must do without it on Linux too, where a file system
+//! may refuse it. Flush files with `File::sync_data` and `File::sync_all`: unlike `fsync`, they use `F_FULLFSYNC` on macOS.
+
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(any(test, not(target_os = "linux")))]
+#[cfg_attr(
+    target_os = "linux",
+    allow(unreachable_pub, reason = "only tested here")
+)]
+mod portable;
+#[cfg(test)]
+mod tests;
+
+#[cfg(target_os = "linux")]
+pub use linux::*;
+#[cfg(not(target_os = "linux"))]
+pub use portable::*;

@@ -1,0 +1,52 @@
+//! The calls on Linux.
+
+use memmap2::{Advice, MmapMut};
+use rustix::fs::{FallocateFlags, Mode, OFlags};
+use rustix::io::{Errno, ReadWriteFlags};
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+
+/// Gives an empty file its length, and reserves its blocks if the file system can.
+pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(len_bytes),
+        allocated => Ok(allocated?),
+    }
+}
+
+/// Fills `into` from the page cache. `false` if that would wait for the disk, or fails.
+pub fn read_cached_at(file: &File, offset: u64, into: &mut [u8]) -> bool {
+    let len = into.len();
+    let mut parts = [IoSliceMut::new(into)];
+    rustix::io::preadv2(file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
+}
+
+/// Opens a file for aligned writes that bypass the page cache.
+pub fn open_direct(path: &Path) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Sends up to `len` bytes of a file without copying them. Advances `offset` by the count that it returns.
+pub fn send_file(
+    to: BorrowedFd<'_>,
+    file: &File,
+    offset: &mut u64,
+    len: usize,
+) -> io::Result<usize> {
+    let send = || rustix::fs::sendfile(to, file, Some(offset), len);
+    Ok(rustix::io::retry_on_intr(send)?)
+}
+
+/// Asks for huge pages in this part of a mapping, and nowhere else in it.
+pub fn use_huge_pages(memory: &MmapMut, start: usize, len: usize) -> io::Result<()> {
+    memory.advise(Advice::NoHugePage)?;
+    memory.advise_range(Advice::HugePage, start, len)
+}
+
+/// Flushes the file system that holds `file`. Fails if a write to it has failed since `file` was opened.
+pub fn sync_file_system(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(file)?)
+}

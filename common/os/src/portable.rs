@@ -1,0 +1,43 @@
+//! The calls on any other Unix, such as a developer's Mac.
+
+use memmap2::MmapMut;
+use std::fs::File;
+use std::io::{self, ErrorKind::Unsupported};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+
+/// Gives an empty file its length. It reserves no blocks.
+pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
+    file.set_len(len_bytes)
+}
+
+/// Always `false`: any read may wait for the disk.
+pub fn read_cached_at(_file: &File, _offset: u64, _into: &mut [u8]) -> bool {
+    false
+}
+
+/// Always fails: all writes go through the page cache.
+pub fn open_direct(_path: &Path) -> io::Result<File> {
+    Err(Unsupported.into())
+}
+
+/// Always fails: the caller reads the bytes and writes them.
+pub fn send_file(
+    _to: BorrowedFd<'_>,
+    _file: &File,
+    _offset: &mut u64,
+    _len: usize,
+) -> io::Result<usize> {
+    Err(Unsupported.into())
+}
+
+/// Always fails: the mapping keeps its ordinary pages.
+pub fn use_huge_pages(_memory: &MmapMut, _start: usize, _len: usize) -> io::Result<()> {
+    Err(Unsupported.into())
+}
+
+/// Writes out all file systems, then flushes the device that holds `file`. It does not hear of other files' errors.
+pub fn sync_file_system(file: &File) -> io::Result<()> {
+    rustix::fs::sync();
+    file.sync_all()
+}

@@ -1,0 +1,45 @@
+//! Both modules keep one contract: a call does its job, or declines and changes nothing.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use std::io::{ErrorKind, Read as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileExt as _;
+use std::os::unix::net::UnixStream;
+
+macro_rules! contract {
+    ($system:ident, $sent:expr) => {
+        #[test]
+        fn $system() {
+            use crate::$system::*;
+            let named = tempfile::NamedTempFile::new().unwrap();
+            let file = named.as_file();
+            preallocate(file, 8192).unwrap();
+            file.write_all_at(b"ringfort", 4096).unwrap();
+            sync_file_system(file).unwrap();
+            drop(open_direct(named.path()));
+            assert_eq!(file.metadata().unwrap().len(), 8192);
+
+            let mut read = [1; 6];
+            assert!(!read_cached_at(file, 4094, &mut read) || &read == b"\0\0ring");
+            assert!(!read_cached_at(file, 8190, &mut read));
+
+            let (socket, mut peer) = UnixStream::pair().unwrap();
+            let (mut offset, mut received) = (4100, String::new());
+            let count = send_file(socket.as_fd(), file, &mut offset, 4);
+            drop(socket);
+            peer.read_to_string(&mut received).unwrap();
+            assert_eq!(offset, 4100 + received.len() as u64);
+            assert_eq!((count.map_err(|it| it.kind()), &*received), $sent);
+
+            let mut memory = memmap2::MmapMut::map_anon(4 << 20).unwrap();
+            memory[0] = 7;
+            drop(use_huge_pages(&memory, 0, 2 << 20));
+            assert_eq!(memory[0], 7);
+        }
+    };
+}
+
+#[cfg(target_os = "linux")]
+contract!(linux, (Ok(4), "fort"));
+contract!(portable, (Err(ErrorKind::Unsupported), ""));
