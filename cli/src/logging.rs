@@ -1,7 +1,5 @@
 //! Logs go to standard error, one line per event: for people, or as JSON.
 
-mod text;
-
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};
 use ringfort_server::output;
@@ -42,19 +40,9 @@ pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
     let filter =
         EnvFilter::try_new(format!("{QUIET_LIBRARIES},{}", directives(&args.log_level)))
             .map_err(|error| Failure::usage(format!("--log-level {}: {error}", args.log_level)))?;
-    let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| output::LogWriter)
-        .log_internal_errors(false)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));
-    let started = match args.log_format {
-        LogFormat::Text => lines
-            .with_timer(text::Clock)
-            .fmt_fields(text::Fields)
-            .try_init(),
-        LogFormat::Json => lines.json().flatten_event(true).try_init(),
-    };
-    started.map_err(|error| Failure::failed(format!("cannot start logging: {error}")))
+    let is_json = args.log_format == LogFormat::Json;
+    ringfort_log::start(filter, is_json, || Box::new(output::LogWriter))
+        .map_err(|error| Failure::failed(format!("cannot start logging: {error}")))
 }
 
 /// A filter takes any unknown word for the name of a module, and then logs nothing else.
