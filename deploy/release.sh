@@ -1,23 +1,26 @@
 #!/usr/bin/env bash
 # Makes a release: static binaries, .deb, .rpm, images, the sources of all that is in them, the Helm chart, an SBOM and checksums.
 #
-#   deploy/release.sh VERSION [--arch amd64|arm64]... [--binary FILE] [--compression 1-9] [--output FOLDER]
+#   deploy/release.sh VERSION [--arch amd64|arm64]... [--binary FILE | --built FOLDER] [--compression 1-9] [--output FOLDER]
 #
 # Without --arch it makes both. --binary packs an existing binary instead of building one; it needs one --arch, and a static one must
 # be from this machine, whose C library the notices name. The output goes to target/release-VERSION, which is emptied first, or to
 # FOLDER, which must be new or empty. The same commit and the same tools give the same bytes. Needs Cargo, and as Debian packages:
 # dpkg, rpm, python3, git, ca-certificates; to build, also gcc, libc6-dev and for arm64 gcc-aarch64-linux-gnu and libc6-dev-arm64-cross.
 # Node.js, for the web console, is installed if it is missing. busybox-static, for the image, and the sources are downloaded.
+# --built takes binaries that other machines have built from this commit: FOLDER/ARCH/ringfort, and in FOLDER/ARCH/glibc the output
+# of packages/glibc-source.sh there. Publish only native builds: Debian's cross packages of glibc get no security updates.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
 fail() { echo "release: $1" >&2; exit "${2:-1}"; }
 
-version='' binary='' output='' compression=9 arches=()
+version='' binary='' prebuilt='' output='' compression=9 arches=()
 while [ $# -gt 0 ]; do
   case $1 in
     --arch) arches+=("${2:?--arch needs amd64 or arm64}"); shift 2 ;;
     --binary) binary=$(realpath -e "${2:?--binary needs a file}"); shift 2 ;;
+    --built) prebuilt=$(realpath -e "${2:?--built needs a folder}"); shift 2 ;;
     --compression) compression=${2:?--compression needs a number}; shift 2 ;;
     --output) output=${2:?--output needs a folder}; shift 2 ;;
     -*) usage ;;
@@ -29,8 +32,10 @@ done
 [ ${#arches[@]} -gt 0 ] || arches=(amd64 arm64)
 for arch in "${arches[@]}"; do
   case $arch in amd64 | arm64) ;; *) fail "no architecture $arch: amd64 or arm64" 2 ;; esac
+  for file in ${prebuilt:+ringfort glibc}; do [ -s "$prebuilt/$arch/$file" ] || fail "--built lacks $arch/$file" 2; done
 done
 if [ -n "$binary" ]; then
+  [ -z "$prebuilt" ] || usage
   [ ${#arches[@]} -eq 1 ] || fail "--binary needs one --arch: a binary is for one architecture" 2
 else
   grep -qx "version = \"$version\"" "$root/Cargo.toml" || fail "Cargo.toml has another version than $version: change it there first" 2
@@ -83,7 +88,7 @@ is_static() { (cd "$root/deploy/packages" && python3 -c 'import image, sys; sys.
 notices() {
   local glibc=''
   if [ -z "$binary" ] || is_static "$binary" "$1"; then
-    glibc=$("$root/deploy/packages/glibc-source.sh" "$1")
+    if [ -n "$prebuilt" ]; then glibc=$(cat "$prebuilt/$1/glibc"); else glibc=$("$root/deploy/packages/glibc-source.sh" "$1"); fi
     printf '%s\t%s\n' "$1" "$glibc" >>"$work/glibc"
   fi
   python3 "$root/deploy/packages/notices.py" ${glibc:+--glibc "$glibc"} --archive "$sources.tar.gz" --copy-crates "$work/$sources/crates" \
@@ -150,7 +155,7 @@ rpm_package() { # arch, staged folder
 
 if [ -z "$output" ]; then
   output=$root/target/release-$version
-  [[ $binary != "$output"/* ]] || fail "$binary is in $output, which is emptied: move it, or name another --output" 2
+  [[ $binary$prebuilt/ != "$output"/* ]] || fail "$binary$prebuilt is in $output, which is emptied: move it, or name another --output" 2
   rm -rf "$output"
 fi
 mkdir -p "$output"
@@ -167,8 +172,8 @@ for arch in "${arches[@]}"; do
 done
 source_archive
 for arch in "${arches[@]}"; do
-  built=$binary
-  [ -n "$binary" ] || built=$("$root/deploy/packages/build-static.sh" "$arch")
+  built=${binary:-${prebuilt:+$prebuilt/$arch/ringfort}}
+  [ -n "$built" ] || built=$("$root/deploy/packages/build-static.sh" "$arch")
   stage "$built" "$work/$arch" "$work/notices-$arch"
   name=ringfort-$version-linux-$arch
   mkdir -p "$work/binary-$arch/$name"

@@ -12,9 +12,45 @@ jobs:
   test:
     uses: ./.github/workflows/tests.yml
 
-  build:
-    runs-on: ubuntu-24.04
+  compile:
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
+    container: buildpack-deps:bookworm-scm
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .ci/prepare release
+      - name: Build the binary, and run it
+        shell: bash
+        env:
+          ARCH: ${{ matrix.arch }}
+        run: |
+          . tools/toolchain.sh
+          . tools/console.sh
+          build_console
+          SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+          export SOURCE_DATE_EPOCH
+          install -D "$(deploy/packages/build-static.sh "$ARCH")" target/built/ringfort
+          deploy/packages/glibc-source.sh "$ARCH" >target/built/glibc
+          target/built/ringfort server --data target/trial --bucket photos &
+          curl -fsS --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:9001/health/ready
+          kill $! && wait $!
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: ${{ matrix.arch }}
+          path: target/built
+          if-no-files-found: error
+
+  build:
+    needs: compile
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     container: buildpack-deps:bookworm-scm
     defaults:
       run:
@@ -24,7 +60,11 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/prepare release
-      - run: deploy/release.sh "${GITHUB_REF_NAME#v}" --output target/published
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: a??64
+          path: target/built
+      - run: deploy/release.sh "${GITHUB_REF_NAME#v}" --built target/built --output target/published
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release

@@ -102,6 +102,7 @@ def test_mistakes_are_told():
         (["1.2"], "release.sh VERSION"),
         (["99.0.0"], "Cargo.toml has another version"),
         ([VERSION, "--binary", "/bin/true"], "--binary needs one --arch"),
+        ([VERSION, "--built", "/bin"], "--built lacks amd64/ringfort"),
         ([*packs, "amd64", "--compression", "12"], "from 1 to 9"),
         ([*packs, "x86"], "no architecture x86"),
     ):
