@@ -7,7 +7,7 @@ use super::store::Store;
 use crate::folder::{self, RootKey};
 use crate::listen::Endpoint;
 use crate::output::print_line;
-use ringfort_admin_api::figures::bytes;
+use ringfort_admin_api::figures::{bytes, quoted};
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;
@@ -97,7 +97,8 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
     let s3 = s3.as_deref().unwrap_or_default();
     let region = &up.config.region;
     let data = up.data.display();
-    let shown = up.key.filter(|key| is_terminal && folder::is_drawn(key));
+    let drawn = up.key.filter(|key| folder::is_drawn(key));
+    let shown = drawn.filter(|_| is_terminal);
     let keys = match (up.key, shown) {
         _ if !up.has_key_file => "  access key    not kept in the data folder".to_owned(),
         (None, _) => format!(
@@ -122,7 +123,11 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
     };
     let replicas = up.replicas.as_ref();
     let replicas = replicas.map_or_else(String::new, |said| format!("\n  replicas      {said}"));
-    let lines = shown.map_or_else(String::new, |key| lines_to_copy(key, up.endpoint, region));
+    let lines = match drawn {
+        Some(key) if is_terminal => lines_to_copy(key, up.endpoint, region),
+        Some(_) if up.has_key_file => exports_from_file(up.data, up.endpoint, region),
+        _ => String::new(),
+    };
     let authority = authority.as_ref().map_or_else(String::new, |authority| {
         format!(
             "\n  certificate   clients have to trust {}",
@@ -146,20 +151,15 @@ State of the cluster:  ringfort status --data {data} --admin-endpoint {admin}
     )
 }
 
-fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
-    let RootKey {
-        access_key,
-        secret_key,
-        ..
-    } = key;
-    let s3 = endpoint.s3.as_deref().unwrap_or_default();
-    let (bundle, verify) = match &endpoint.authority {
-        None => (String::new(), String::new()),
-        Some(path) => (
-            format!("\n  export AWS_CA_BUNDLE={}", path.display()),
-            format!(", verify=\"{}\"", path.display()),
-        ),
-    };
+/// Shell commands that set a client up. `access_key` and `secret_key` are shell words.
+fn exports(access_key: &str, secret_key: &str, endpoint: &Endpoint, region: &str) -> String {
+    let s3 = quoted(endpoint.s3.as_deref().unwrap_or_default());
+    let bundle = endpoint
+        .authority
+        .as_ref()
+        .map_or_else(String::new, |path| {
+            format!(" AWS_CA_BUNDLE={}", quoted(&path.to_string_lossy()))
+        });
     format!(
         "
 Copy for the aws command line:
@@ -168,7 +168,32 @@ Copy for the aws command line:
   export AWS_SECRET_ACCESS_KEY={secret_key}
   export AWS_DEFAULT_REGION={region}
   export AWS_ENDPOINT_URL={s3}{bundle}
-  aws s3 mb s3://my-bucket
+"
+    )
+}
+
+/// The same without the key in them. A generated key has no character that JSON escapes.
+fn exports_from_file(data: &Path, endpoint: &Endpoint, region: &str) -> String {
+    let file = folder::root_key_path(data);
+    let file = quoted(&std::path::absolute(&file).unwrap_or(file).to_string_lossy());
+    let read = |field| format!(r#"$(awk -F'"' '/{field}/ {{print $4}}' {file})"#);
+    exports(&read("access_key"), &read("secret_key"), endpoint, region)
+}
+
+fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
+    let RootKey {
+        access_key,
+        secret_key,
+        ..
+    } = key;
+    let s3 = endpoint.s3.as_deref().unwrap_or_default();
+    let verify = endpoint.authority.as_ref();
+    let verify = verify.map_or_else(String::new, |path| {
+        format!(", verify=\"{}\"", path.display())
+    });
+    let exports = exports(access_key, secret_key, endpoint, region);
+    format!(
+        "{exports}  aws s3 mb s3://my-bucket
   aws s3 cp /etc/hosts s3://my-bucket/hosts
   aws s3 ls s3://my-bucket
 
@@ -226,6 +251,24 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("\n  replicas      1 of each"), "{text}");
+    }
+
+    #[test]
+    fn a_shell_reads_the_key_from_its_file() {
+        let data = tempfile::TempDir::with_prefix("it's $here ").unwrap();
+        let key = folder::draw_key(&Environment::os());
+        let secrecy = ringfort_control::file::Secrecy::Plain;
+        folder::write_json(&folder::root_key_path(data.path()), &key, secrecy).unwrap();
+        let any = SocketAddr::from(([0, 0, 0, 0], 9000));
+        let printed = exports_from_file(data.path(), &Endpoint::new(Some(any), any, None), "r");
+        let (_, commands) = printed.split_once("\n\n").unwrap();
+        let script = format!("{commands}printenv AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY");
+        let run = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .output();
+        let expected = format!("{}\n{}\n", key.access_key, key.secret_key);
+        assert_eq!(String::from_utf8(run.unwrap().stdout).unwrap(), expected);
+        assert!(text(Some(&key), false).contains("export AWS_SECRET_ACCESS_KEY=$("));
     }
 
     #[test]

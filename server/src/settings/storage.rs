@@ -23,7 +23,7 @@ macro_rules! with_storage_settings {
     ($(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }) => {
         with_storage_settings! {
             @ $(#[$of_struct])* struct $name { $($own)* }
-            /// Free space to keep on each disk, in MiB [default: 1024]
+            /// Free space to keep on each disk, in MiB [default: an eighth of the disk, from 64 to 1024]
             #[arg(long, env = "RINGFORT_DISK_RESERVE_MIB")]
             disk_reserve_mib: u64,
             /// The largest allowed difference between clocks, in milliseconds [default: 500]
@@ -118,8 +118,9 @@ impl StorageSettings {
         disks: Vec<PathBuf>,
     ) -> Result<NodeConfig, Failure> {
         let mut engine = EngineOptions::default();
-        if let Some(mib) = self.disk_reserve_mib {
-            engine.reserve_bytes = mib.saturating_mul(1 << 20);
+        match self.disk_reserve_mib {
+            Some(mib) => engine.reserve_bytes = mib.saturating_mul(1 << 20),
+            None => engine.fits_reserve = true,
         }
         Ok(NodeConfig {
             id,
@@ -324,6 +325,22 @@ mod tests {
             for (span, wanted_s) in spans {
                 assert_eq!(span, Duration::from_secs(wanted_s));
             }
+        }
+    }
+
+    #[test]
+    fn only_the_default_reserve_follows_the_size_of_the_disk() {
+        for (text, disk_mib, reserve_mib) in [
+            ("", 1 << 20, 1024),
+            ("", 1024, 128),
+            ("", 200, 64),
+            ("disk-reserve-mib = 1024", 1024, 1024),
+        ] {
+            let settings = StorageSettings::from(&parse::<NodeArgs>(text).unwrap());
+            let cluster = ClusterId::from_u128(1);
+            let node = settings.node(NodeId::default(), String::new(), cluster, Vec::new());
+            let engine = node.unwrap().engine.fitted_to(disk_mib << 20);
+            assert_eq!(engine.reserve_bytes, reserve_mib << 20);
         }
     }
 

@@ -217,6 +217,8 @@ pub struct EngineOptions {
     /// In the lower half all chunks and bodies are refused; deletes, states without a body and small facts still succeed as long
     /// as they leave room for compaction.
     pub reserve_bytes: u64,
+    /// Whether [`EngineOptions::fitted_to`] lowers the reserve of a small disk (default false).
+    pub fits_reserve: bool,
     /// Cache of the index file, in bytes (default 8 MiB).
     pub index_cache_bytes: usize,
     /// Bytes that [`Engine::reserve`](crate::Engine::reserve) hands out at a time (default 32 MiB).
@@ -242,6 +244,15 @@ pub struct EngineOptions {
 
 /// How the reserve is divided. Writes that use space must leave some for those that free it, or none could ever be freed.
 impl EngineOptions {
+    /// The options for a disk of this size. A fitted reserve is at most an eighth of it, but has room for compacting a whole chunk.
+    #[must_use]
+    pub fn fitted_to(mut self, total_bytes: u64) -> Self {
+        if self.fits_reserve {
+            self.reserve_bytes = self.reserve_bytes.min((total_bytes / 8).max(64 << 20));
+        }
+        self
+    }
+
     /// Bytes that bodies and chunks must leave free. Between this and the full reserve, only repair writes them.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
@@ -292,6 +303,7 @@ impl Default for EngineOptions {
             checkpoint_rows: 100_000,
             checkpoint_table_bytes: 24 << 20,
             reserve_bytes: 1024 * MIB,
+            fits_reserve: false,
             index_cache_bytes: 8 << 20,
             queue_bytes: 32 << 20,
             reads_at_once: 32,

@@ -363,7 +363,10 @@ impl Opener {
             found,
             wanted: config.cluster,
         };
-        let options = config.engine.clone();
+        let total_bytes = disk
+            .total_bytes()
+            .map_err(|error| in_folder(folder, error))?;
+        let options = config.engine.clone().fitted_to(total_bytes);
         let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
                 // An earlier attempt may have set it.
