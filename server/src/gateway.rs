@@ -60,6 +60,10 @@ with_gateway_settings! { with_nothing_else! {
         /// The gateway's name [default: gateway- and 8 digits of its id]
         #[arg(long, env = "RINGFORT_NAME")]
         name: Option<String>,
+        /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
+        #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+         peer: Vec<String>,
         /// The join token; needed only to join a cluster
         #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]
         join: Option<String>,
@@ -118,6 +122,7 @@ impl ProcessKind for GatewayProcess {
         let token = args.join.as_deref();
         let file = args.join_file.as_deref();
         let credentials = Credentials::read(&plan.data, Role::Gateway, token, file)?;
+        crate::node::check_peers(&args.peer, None)?;
         check_distinct(&[
             ("--listen", Some(listen)),
             ("--admin-listen", Some(admin_listen)),
@@ -225,7 +230,7 @@ impl GatewayProcess {
             process.plan.environment.clone(),
             plan.coordinator.clone(),
         );
-        connections.follow_addresses(coordinator.jobs(), layouts);
+        connections.follow_addresses(coordinator.jobs(), layouts, &self.args.peer);
         spawn_boxed(follow_layout_job(
             coordinator.jobs(),
             Arc::clone(layouts),

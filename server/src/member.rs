@@ -13,8 +13,9 @@ use crate::secrets;
 use ringfort_control::file::Secrecy;
 use ringfort_control::follow::AskLayout;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::peers::follow_addresses;
 use ringfort_control::token::JoinToken;
-use ringfort_jobs::{JobRunner, report};
+use ringfort_jobs::JobRunner;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::client::{ClientOptions, TcpTransport};
@@ -216,7 +217,8 @@ impl Credentials {
         self.token.as_ref().ok_or_else(|| {
             Failure::usage(format!(
                 "{} has not joined a cluster yet: give --join TOKEN (or RINGFORT_JOIN) with a token from `ringfort cluster \
-                 init` or `ringfort cluster token`",
+                 init` or `ringfort cluster token`. If a node has lost this folder but not its disks, create the token with \
+                 `--role node --replace NAME`; if most nodes have, run `ringfort cluster restore`",
                 self.data.display()
             ))
         })
@@ -371,38 +373,28 @@ impl Connections {
         })
     }
 
-    /// Keeps the address book at the newest layout.
-    pub(crate) fn follow_addresses(&self, jobs: &JobRunner, layouts: &Arc<LayoutStore>) {
-        let transport = Arc::clone(&self.transport);
-        let layouts = Arc::clone(layouts);
+    /// Keeps the address book at the newest layout, and looks for silent nodes at `peers`.
+    pub(crate) fn follow_addresses(&self, jobs: &JobRunner, layouts: &Arc<LayoutStore>, peers: &[String]) {
+        let shared = (Arc::clone(&self.transport), Arc::clone(layouts), peers.to_vec());
         spawn_boxed(jobs.supervise("update-addresses", move || {
-            update_addresses(Arc::clone(&transport), Arc::clone(&layouts))
+            let (transport, layouts, peers) = shared.clone();
+            let ask = ask_layout(Arc::clone(&transport));
+            follow_addresses(layouts, peers, ask, move |layout| transport.update(layout))
         }));
-    }
-}
-
-async fn update_addresses(transport: Arc<TcpTransport>, layouts: Arc<LayoutStore>) {
-    let mut shown = layouts.subscribe();
-    loop {
-        let layout = shown.borrow_and_update().clone();
-        if let Some(layout) = layout {
-            transport.update(&layout);
-            report::pass_finished();
-        }
-        if shown.changed().await.is_err() {
-            return;
-        }
     }
 }
 
 /// How a process asks another one for the layout.
 pub(crate) fn ask_layout(transport: Arc<TcpTransport>) -> AskLayout {
-    Box::new(move |address, have_version| {
+    Arc::new(move |address, have_version| {
+        if address == crate::server::nodes::IN_PROCESS {
+            return Box::pin(async { Err("it has no address yet".to_owned()) });
+        }
         let request = Request::GetLayout(GetLayoutRequest { have_version });
         let asked = transport.ask(&address, request, ASK_TIMEOUT);
         Box::pin(async move {
             match asked.await {
-                Ok((_, Response::GetLayout(reply))) => Ok(reply.layout),
+                Ok((node, Response::GetLayout(reply))) => Ok((node, reply.layout)),
                 Ok(_) => Err("an unexpected answer".to_owned()),
                 Err(error) => Err(error.to_string()),
             }

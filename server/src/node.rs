@@ -11,7 +11,7 @@ mod unused;
 
 pub(crate) use disks::choose as choose_disks;
 pub use disks::remembered_disks;
-pub(crate) use settings::advertised;
+pub(crate) use settings::{advertised, check_peers};
 pub use settings::{NodeArgs, NodeSettings};
 pub use unused::check_unused;
 
@@ -155,6 +155,7 @@ impl ProcessKind for NodeProcess {
         let network = Some(network);
         let starting = nodes::start(process, open, &self.storage, layouts, network, token_hash);
         let mut parts = starting.await?;
+        settings.remember_address()?;
 
         let watched = Arc::clone(layouts);
         let stops = process.stops.clone();
@@ -233,7 +234,8 @@ impl NodeProcess {
         Ok(ClusterNetwork {
             listener,
             address: self.settings.advertise.clone(),
-            may_have_moved: false,
+moved_from: self.args.moved_from.clone(),
+peers: self.args.peer.clone(),
             seeds: membership.seeds.clone(),
             authority_sha256: fingerprint(connections.identity.authority()),
             connections,

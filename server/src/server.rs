@@ -11,7 +11,7 @@ mod keys;
 mod manifest;
 mod minio;
 mod network;
-mod nodes;
+pub(crate) mod nodes;
 mod settings;
 mod spare;
 mod store;
@@ -139,6 +139,7 @@ impl ProcessKind for ServerProcess {
         }
         let buckets = args.bucket.iter().map(|it| FirstBucket::parse(it));
         let buckets = buckets.collect::<Result<_, _>>()?;
+        crate::node::check_peers(&args.peer, args.moved_from.as_ref())?;
         check_distinct(&[
             ("--listen", Some(listen)),
             ("--admin-listen", Some(admin_listen)),
@@ -223,7 +224,7 @@ impl ProcessKind for ServerProcess {
         }
         let store = self.store.as_ref();
         let network = match store.and_then(Store::reached_at) {
-            Some(at) => Some(network::open(process, (ids[0], cluster), at, &layouts).await?),
+            Some(at) => Some(network::open(process, &self.args, (ids[0], cluster), at, &layouts).await?),
             None => None,
         };
         let opening = nodes::open(

@@ -12,9 +12,9 @@ use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Creates a token, optionally with a lifetime, or returns why it cannot. Blocks on the disk.
+/// Creates a token, optionally with a lifetime and a node to replace, or returns why it cannot. Blocks on the disk.
 pub type IssueToken =
-    Arc<dyn Fn(TokenRole, Option<Duration>) -> Result<String, String> + Send + Sync>;
+    Arc<dyn Fn(TokenRole, Option<Duration>, Option<String>) -> Result<String, String> + Send + Sync>;
 
 /// Revokes a token, or returns why it cannot.
 pub type RevokeJoinToken = Arc<dyn Fn(String) -> BoxFuture<Result<(), String>> + Send + Sync>;
@@ -51,7 +51,7 @@ pub(crate) async fn create(
 ) -> Result<CreatedToken, ApiError> {
     let issue = state.join_tokens()?.issue;
     let (role, valid_for) = (request.role, request.valid_for_s.map(Duration::from_secs));
-    let drawn = spawn_blocking(move || issue(role, valid_for)).await;
+    let drawn = spawn_blocking(move || issue(role, valid_for, request.replace)).await;
     let token = drawn
         .unwrap_or_else(|_| Err("the token could not be created".to_owned()))
         .map_err(refusal)?;

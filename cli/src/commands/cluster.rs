@@ -114,6 +114,9 @@ pub(crate) struct TokenArgs {
     /// What the token admits
     #[arg(long, value_enum)]
     role: RoleArg,
+    /// Let a reinstalled machine take over this node's name and disks, without a rebuild
+    #[arg(long, value_name = "NODE")]
+    replace: Option<String>,
     /// How long the token is valid [default: 7d]
     #[arg(long)]
     valid_for: Option<DurationArg>,
@@ -360,6 +363,7 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
     };
     let wanted = CreateToken {
         role,
+replace: args.replace,
         valid_for_s: args.valid_for.map(|span| span.0.as_secs()),
     };
     let created = args.admin.call(PostToken { body: wanted }).await?;

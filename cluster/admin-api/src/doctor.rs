@@ -40,6 +40,7 @@ use crate::message::ClusterStatus;
 /// Who looks for findings.
 const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     foreign::look,
+    nodes::moving,
     cluster::look,
     damage::look,
     codes::look,

@@ -272,6 +272,8 @@ findings! {
     /// A clone has ended without all of its objects.
     CloneIncomplete = "clone-incomplete", Jobs, [], "`ringfort bucket clones show` says why, and how to keep or delete it.";
 
+    /// A node runs at a new address, or with another node's disks, and the layout does not say so yet.
+    NodeMoving = "node-moving", Cluster, [], "If most nodes have moved, give each `--peer` and `--moved-from`. If it is a copy, stop it.";
     /// A node does not answer.
     NodeSilent = "node-silent", Cluster, [Named(QUORUM), SameSubject(&[AddressOfAnotherCluster])],
         "Start it. If it is lost for good, run `ringfort layout apply --out`.";

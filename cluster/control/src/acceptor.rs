@@ -7,6 +7,7 @@
 //! forgotten. The file is created at the first start, before any layout can name the node, so a member of the control set
 //! without one has lost it. It then abstains until a layout has replaced it.
 
+use crate::arrival::Arrival;
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
@@ -29,6 +30,7 @@ pub struct ControlAcceptor {
     node: NodeId,
     layouts: Arc<LayoutStore>,
     state: Mutex<State>,
+    arrival: Mutex<Option<Arrival>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +52,9 @@ pub enum AcceptorError {
          control set"
     )]
     Lost,
+    /// It may be a clone.
+    #[error("this node has a new address, and votes there only with --moved-from")]
+    Moved,
     /// The layout belongs to another cluster, or breaks a rule.
     #[error("{0}")]
     Foreign(String),
@@ -108,7 +113,13 @@ impl ControlAcceptor {
             node,
             layouts,
             state: Mutex::new(state),
+            arrival: Mutex::default(),
         })
+    }
+
+    /// Makes it abstain while the layout has its node at another address.
+    pub fn set_arrival(&self, arrival: Arrival) {
+        *self.arrival.lock() = Some(arrival);
     }
 
     /// Records in a folder that its node's promises are lost. Blocks on the disk.
@@ -181,6 +192,8 @@ impl ControlAcceptor {
         if state.is_lost {
             write(&self.path, &State::default())?;
             *state = State::default();
+            // The operator has chosen this copy, wherever it runs.
+            *self.arrival.lock() = None;
         }
         Ok(())
     }
@@ -230,6 +243,11 @@ impl ControlAcceptor {
         // Held over the write, so that nothing is answered from a state that is not durable yet.
         let mut state = self.state.lock();
         let chosen = self.layouts.current();
+        if let (Some(arrival), Some(chosen)) = (&*self.arrival.lock(), &chosen)
+            && !arrival.may_vote(chosen)
+        {
+            return Err(AcceptorError::Moved);
+        }
         let mut next = state.clone();
         // Once out of the control set, it is not bound by what it forgot: a caller that still counts it is shown the layout
         // that removed it.

@@ -11,9 +11,10 @@ use crate::authority::check_joiner;
 use crate::entries::{self, NewNode};
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
+use crate::replacement;
 use crate::token::JoinToken;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{Layout, NodeEntry};
 use ringfort_types::id::Payload;
 use ringfort_wire::authority::{Authority, TOKEN_HALF, request_key_digest};
 use ringfort_wire::blocking::wait_in_place;
@@ -21,7 +22,7 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::join::SecretDigest;
 use ringfort_wire::message::{
-    FetchAuthorityReply, FetchAuthorityRequest, JoinReply, JoinRequest, Role,
+    FetchAuthorityReply, FetchAuthorityRequest, JoinReply, JoinRequest, PingRequest, Role,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
 use std::path::PathBuf;
@@ -67,6 +68,18 @@ const ASK_WITHIN: Duration = Duration::from_secs(3);
 /// A joiner does not wait any longer, so the answer must come sooner.
 const JOIN_MAX: Duration = Duration::from_secs(7);
 
+/// The random bytes of a secret that instead name the node which the token replaces. The secret's tag covers them.
+const REPLACES: std::ops::Range<usize> = 8..12;
+
+fn mark(node: &NodeEntry) -> [u8; 4] {
+    crc32c::crc32c(&node.id.0).to_be_bytes()
+}
+
+/// The node that a join's token was issued to replace.
+fn replaced<'a>(layout: &'a Layout, request: &JoinRequest) -> Option<&'a NodeEntry> {
+    layout.nodes.iter().find(|it| request.secret[REPLACES] == mark(it))
+}
+
 /// What a node admits members with.
 pub struct Admission {
     /// The node's folder, where the authority is kept.
@@ -102,11 +115,11 @@ impl std::fmt::Debug for Admission {
 }
 
 impl Admission {
-    /// Issues a token that every holder accepts.
+    /// Issues a token that every holder accepts. Its user takes over the disks of the node named `replaces`.
     ///
     /// # Errors
     /// If this node does not hold the authority; says which nodes to ask instead.
-    pub fn issue_token(&self, role: Role, valid_for: Duration) -> Result<JoinToken, String> {
+    pub fn issue_token(&self, role: Role, valid_for: Duration, replaces: Option<&str>) -> Result<JoinToken, String> {
         let layout = self.layouts.current().ok_or(
             "the cluster has not formed yet: ask the node that `ringfort cluster init` was run for",
         )?;
@@ -124,6 +137,11 @@ impl Admission {
         })?;
         let mut drawn = [0; TOKEN_HALF];
         self.environment.fill(&mut drawn);
+        if let Some(name) = replaces {
+            let old = layout.nodes.iter().find(|it| it.name == name && role == Role::Node);
+            let old = old.ok_or("--replace needs --role node, and the name of a node: `ringfort status` lists them")?;
+            drawn[REPLACES].copy_from_slice(&mark(old));
+        }
         authority.write_end(&mut drawn, end_ms(&self.environment, valid_for));
         let mut addresses = vec![self.address.clone()];
         for address in control_of(&layout, |node| node.address.clone()) {
@@ -198,6 +216,13 @@ impl Admission {
         if let Err(why) = self.check(&request, &layout) {
             return Ok(refused(&name, why));
         }
+        let old = replaced(&layout, &request).map(|it| it.id);
+        if let Some(old) = old
+            && self.plane.call(old, PingRequest {}).await.is_ok()
+        {
+            let why = format!("node `{name}` still answers: stop it before you replace it");
+            return Ok(refused(&name, why));
+        }
         // Sign before using the token, so that a request that cannot be signed does not use it up.
         let signed = request_key_digest(&request.csr).and_then(|digest| {
             let certificate = authority.issue(&request.csr, request.id, request.role)?;
@@ -226,7 +251,7 @@ impl Admission {
         }
         let layout = match request.role {
             Role::Gateway => layout,
-            Role::Node => match self.take_in(&request).await? {
+            Role::Node => match self.take_in(&request, old).await? {
                 Ok(layout) => layout,
                 Err(why) => return Ok(refused(&name, why)),
             },
@@ -263,16 +288,24 @@ impl Admission {
             &request.zone,
             &request.disks,
         )?;
-        entries::check_unlike_others(layout, &new_node(request))
+        let new = new_node(request);
+        match replaced(layout, request) {
+            Some(old) => replacement::take_in_heir(layout, &new, old.id).map(drop),
+            None => entries::check_unlike_others(layout, &new),
+        }
     }
 
     /// A node is in the layout before it hears that it has joined.
     async fn take_in(
         &self,
         request: &JoinRequest,
+        old: Option<NodeId>,
     ) -> Result<Result<Arc<Layout>, String>, NodeError> {
         let new = new_node(request);
-        let taking_in = self.plane.update(|layout| entries::take_in(layout, &new));
+        let taking_in = self.plane.update(|layout| match old {
+            Some(old) => replacement::take_in_heir(layout, &new, old),
+            None => entries::take_in(layout, &new),
+        });
         match tokio::time::timeout(JOIN_MAX, taking_in).await {
             Ok(Ok(layout)) => Ok(Ok(layout)),
             Ok(Err(ControlError::Refused(why))) => Ok(Err(why)),
@@ -387,7 +420,7 @@ impl Admission {
 
 fn control_of(
     layout: &Layout,
-    what: fn(&ringfort_ring::layout::NodeEntry) -> String,
+    what: fn(&NodeEntry) -> String,
 ) -> Vec<String> {
     let (control, _) = layout.control_ids();
     let entries = control.iter().filter_map(|id| layout.node(*id));

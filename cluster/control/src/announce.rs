@@ -1,6 +1,8 @@
 //! Once after each start, a node tells the layout which disks it has (an extra disk, or a replacement for a lost one), and its
-//! address if that may change. The rules are in `entries`.
+//! address if that has changed. The rules are in `entries` and `arrival`.
 
+use crate::arrival::{Arrival, DiskProof};
+use ringfort_ring::layout::Layout;
 use crate::entries::{self, FoundDisks};
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
@@ -10,11 +12,14 @@ use ringfort_wire::transport::BoxFuture;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The delay between retries.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// A move that takes longer than this is logged.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Waits until the layout names the node, and makes it name the node's disks. Ends when that is done, or when `shutdown`
 /// turns true.
@@ -34,44 +39,36 @@ pub fn announce_disks(
     })
 }
 
-/// Makes the layout name a node's address, if it names another one. Ends when that is done, or when `shutdown` turns true.
-#[must_use]
-pub fn announce_address(
-    plane: ControlPlane,
+/// Returns once the layout has the node at its address, with its disks. `wanted` makes the process fetch the layout, which
+/// nobody can send to it yet.
+pub async fn announce_arrival(
+    plane: &ControlPlane,
     layouts: &LayoutStore,
-    node: NodeId,
-    address: &str,
-    mut shutdown: watch::Receiver<bool>,
-) -> BoxFuture<()> {
-    let known = layouts.current();
-    let is_known = known.is_some_and(|known| {
-        let entry = known.node(node);
-        entry.is_some_and(|(_, entry)| entry.address == address)
-    });
-    if is_known {
-        return Box::pin(std::future::ready(()));
-    }
-    let address = address.to_owned();
-    Box::pin(async move {
-        let announcing = async {
-            let mut was_told = false;
-            while let Err(error) = plane
-                .update(|layout| entries::readdress(layout, node, &address))
-                .await
-            {
-                report::error(&error);
-                if !was_told {
-                    tracing::warn!(%error, %address, "the layout does not contain this node's address yet; trying again");
-                    was_told = true;
-                }
-                sleep(AGAIN_AFTER).await;
+    wanted: &Notify,
+    arrival: &Arrival,
+    proof: &(dyn Fn(&Layout) -> DiskProof + Sync),
+) {
+    let next = |layout: &Layout| arrival.next(layout, proof(layout));
+    let (mut shown, began, mut told) = (layouts.subscribe(), Instant::now(), String::new());
+    loop {
+        if let Some(layout) = layouts.current().filter(|it| it.node(arrival.node).is_some()) {
+            let Some(advice) = arrival.advice(&layout, proof(&layout)) else {
+                return;
+            };
+            if began.elapsed() > PATIENCE && advice != told {
+                tracing::warn!("{advice}");
+                told = advice;
             }
-        };
-        tokio::select! {
-            () = announcing => {}
-            _ = shutdown.wait_for(|ends| *ends) => {}
+            wanted.notify_one();
+            if next(&layout).is_some()
+                && let Err(error) = plane.update(|it| Ok::<_, Infallible>(next(it))).await
+            {
+                report::error(error);
+            }
         }
-    })
+        // The proof can change without a new layout.
+        let _ = timeout(AGAIN_AFTER / 4, shown.changed()).await;
+    }
 }
 
 async fn announce(plane: &ControlPlane, layouts: &LayoutStore, node: NodeId, found: &FoundDisks) {

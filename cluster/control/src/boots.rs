@@ -55,7 +55,7 @@ fn take(
 ) -> ClaimAnswer {
     let is_own = layout
         .node_of(claim.disk)
-        .is_some_and(|owner| owner.id == node);
+        .is_some_and(|owner| owner.id == node || crate::replacement::is_heir(layout, node, owner.id));
     let Some((at, _)) = next.disk(claim.disk).filter(|_| is_own) else {
         return ClaimAnswer::Unknown;
     };

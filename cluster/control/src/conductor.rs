@@ -16,6 +16,7 @@ mod view;
 
 pub use view::ConductorView;
 
+use crate::arrival::Arrival;
 use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
@@ -186,6 +187,7 @@ pub struct Conductor {
     horizons: Arc<Horizons>,
     settings: ConductorSettings,
     view: Arc<ConductorView>,
+    arrival: Option<Arrival>,
     pulse: Pulse,
 }
 
@@ -217,6 +219,7 @@ impl Conductor {
             horizons,
             settings,
             view: Arc::default(),
+            arrival: None,
         }
     }
 
@@ -224,6 +227,13 @@ impl Conductor {
     #[must_use]
     pub fn with_view(mut self, view: Arc<ConductorView>) -> Self {
         self.view = view;
+        self
+    }
+
+    /// Makes it rest until its node has taken its place: a clone would judge the original's disks by its own.
+    #[must_use]
+    pub fn with_arrival(mut self, arrival: Option<Arrival>) -> Self {
+        self.arrival = arrival;
         self
     }
 
@@ -249,7 +259,8 @@ impl Conductor {
 
     async fn tick(&self, observations: &mut Observations) {
         for _ in 0..STEPS_MAX {
-            let Some(layout) = self.layouts.current() else {
+            let has_arrived = |layout: &Arc<Layout>| self.arrival.iter().all(|it| it.former(layout).is_none());
+            let Some(layout) = self.layouts.current().filter(has_arrived) else {
                 return self.view.show(None);
             };
             let (control, _) = layout.control_ids();

@@ -41,7 +41,7 @@ pub struct AnnouncedDisks {
     pub notes: Vec<String>,
 }
 
-fn successor(layout: &Layout) -> Option<Layout> {
+pub(crate) fn successor(layout: &Layout) -> Option<Layout> {
     let mut next = layout.clone();
     next.version = layout.version.checked_add(1)?;
     Some(next)
@@ -89,11 +89,15 @@ pub fn check_id_is_free(layout: &Layout, id: NodeId) -> Result<(), String> {
 /// # Errors
 /// A message that says what it shares with another node.
 pub fn check_unlike_others(layout: &Layout, new: &NewNode) -> Result<(), String> {
+    if replacement::predecessor(layout, &new.name).is_some() {
+        return Err("this name is reserved: choose another --name".to_owned());
+    }
     let nodes = layout.nodes.iter().enumerate();
     for (at, node) in nodes.filter(|(_, node)| node.id != new.id) {
         let disks = layout.disks.iter();
         let disks = disks.filter(|disk| usize::from(disk.node) == at);
         let name = &node.name;
+        check_disks(new, name, disks.map(|disk| disk.id))?;
         if node.standing != NodeStanding::Out {
             check_name_and_address(new, name, &node.address).map_err(|why| {
                 format!(
@@ -102,7 +106,6 @@ pub fn check_unlike_others(layout: &Layout, new: &NewNode) -> Result<(), String>
                 )
             })?;
         }
-        check_disks(new, name, disks.map(|disk| disk.id))?;
     }
     Ok(())
 }
@@ -139,33 +142,19 @@ fn check_disks(
 ) -> Result<(), String> {
     if disks.any(|disk| new.disks.iter().any(|(own, _)| *own == disk)) {
         return Err(format!(
-            "a disk of this node is a copy of a disk of node `{name}`: start with an empty --disk folder"
+            "a disk of this node belongs to node `{name}`. If `{name}` has lost its --data folder, keep the disk: run `ringfort \
+             cluster token --role node --replace {name}` on another node, and join with that token. If the disk is a copy, start \
+             with an empty --disk folder"
         ));
     }
     Ok(())
 }
 
-/// Changes a node's address; `None` if the layout already has that address, or does not name the node.
-///
-/// # Errors
-/// A message that names the other node with that address.
-pub fn readdress(layout: &Layout, node: NodeId, address: &str) -> Result<Option<Layout>, String> {
-    let Some((at, entry)) = layout.node(node) else {
-        return Ok(None);
-    };
-    if entry.address == address {
-        return Ok(None);
-    }
-    if let Some(other) = layout.nodes.iter().find(|one| one.address == address) {
-        return Err(format!(
-            "node `{}` already has the address {address}: give this one its own",
-            other.name
-        ));
-    }
-    let mut next = successor(layout).ok_or("the layout has run out of version numbers")?;
-    next.nodes[at].address = address.to_owned();
-    next.check().map_err(|why| why.to_string())?;
-    Ok(Some(next))
+/// Changes a node's address. Another node may still be listed there: otherwise two nodes could never swap.
+pub(crate) fn readdress(layout: &Layout, node: NodeId, address: &str) -> Option<Layout> {
+    let mut next = successor(layout)?;
+    address.clone_into(&mut next.nodes[layout.node(node)?.0].address);
+    Some(next)
 }
 
 /// A disk that holds nothing until an operator gives it a weight.
@@ -308,17 +297,6 @@ mod tests {
         assert_eq!((added.node, added.size_bytes), (1, 700));
         assert_eq!((added.capacity_bytes, added.capacity_before_bytes), (0, 0));
         assert_eq!(take_in(&next, &new_node(2)), Ok(None));
-    }
-
-    #[test]
-    fn a_node_can_be_reached_elsewhere_but_not_where_another_is() {
-        let two = take_in(&base(), &new_node(2)).unwrap().unwrap();
-        let node = NodeId::from_u128(1);
-        let next = readdress(&two, node, "b:1").unwrap().unwrap();
-        assert_eq!((next.version, next.nodes[0].address.as_str()), (6, "b:1"));
-        assert_eq!(readdress(&next, node, "b:1"), Ok(None));
-        assert_eq!(readdress(&next, NodeId::from_u128(9), "c:1"), Ok(None));
-        assert!(readdress(&two, node, "a:2").unwrap_err().contains("`n2`"));
     }
 
     #[test]

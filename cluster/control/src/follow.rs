@@ -6,9 +6,10 @@
 //! layout (see `push`).
 
 use crate::layout_store::LayoutStore;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use futures_util::stream::FuturesUnordered;
 use ringfort_jobs::{JobRunner, report};
+use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::transport::BoxFuture;
@@ -40,16 +41,16 @@ impl Default for FollowPace {
     }
 }
 
-/// Asks an address for a layout newer than the known version. An error says why there is no answer.
+/// Asks an address for a layout newer than the known version. The answer names the node whose certificate it came with.
 pub type AskLayout =
-    Box<dyn Fn(String, u64) -> BoxFuture<Result<Option<Layout>, String>> + Send + Sync>;
+    Arc<dyn Fn(String, u64) -> BoxFuture<Result<(NodeId, Option<Layout>), String>> + Send + Sync>;
 
 /// How many members are asked at once when a newer layout is wanted.
 const ASKED_AT_ONCE: usize = 8;
 
 /// Asks members for the layout until `shutdown` turns true.
 ///
-/// `seeds` are the addresses known from the start, `own` is left out; `ask(address, known version)` returns a newer layout, if
+/// `seeds` are asked until there is a layout, `own` is left out; `ask(address, known version)` returns a newer layout, if
 /// any, or why there is no answer. `wanted` is notified when a newer layout is known to exist.
 pub async fn follow_layout<Ask, Answer>(
     store: Arc<LayoutStore>,
@@ -124,7 +125,6 @@ pub fn follow_layout_job(
     ask: AskLayout,
     shutdown: watch::Receiver<bool>,
 ) -> BoxFuture<()> {
-    let ask = Arc::new(ask);
     jobs.supervise("fetch-layout", move || {
         let ask = Arc::clone(&ask);
         follow_layout(
@@ -133,7 +133,7 @@ pub fn follow_layout_job(
             own.clone(),
             FollowPace::default(),
             Arc::clone(&wanted),
-            move |address, version| ask(address, version),
+            move |address, version| ask(address, version).map_ok(|(_, layout)| layout),
             shutdown.clone(),
         )
     })
@@ -199,6 +199,8 @@ where
 
 fn addresses(seeds: &[String], known: Option<&Layout>, own: Option<&str>) -> Vec<String> {
     let members = known.into_iter().flat_map(|layout| &layout.nodes);
+    // Nodes may have left their first addresses since.
+    let seeds = if known.is_some() { &[] } else { seeds };
     let mut addresses: Vec<String> = Vec::new();
     for address in seeds.iter().chain(members.map(|node| &node.address)) {
         if Some(address.as_str()) != own && !addresses.contains(address) {
@@ -208,7 +210,7 @@ fn addresses(seeds: &[String], known: Option<&Layout>, own: Option<&str>) -> Vec
     addresses
 }
 
-async fn take(store: &Arc<LayoutStore>, address: &str, layout: Option<Layout>) {
+pub(crate) async fn take(store: &Arc<LayoutStore>, address: &str, layout: Option<Layout>) {
     let Some(layout) = layout else { return };
     let version = layout.version;
     let taker = Arc::clone(store);
@@ -275,13 +277,20 @@ mod tests {
     async fn a_wanted_layout_is_asked_for_at_once_and_a_silent_member_holds_nobody_up() {
         let folder = tempfile::tempdir().unwrap();
         let store = Arc::new(LayoutStore::open(folder.path(), ClusterId::from_u128(7)).unwrap());
-        store.adopt(layout(7, 1, "member:1")).unwrap();
+        let layout = |version| {
+            let mut layout = layout(7, version, "silent:1");
+            let mut second = layout.nodes[0].clone();
+            (second.id, second.address) = (NodeId::from_u128(2), "member:1".into());
+            layout.nodes.push(second);
+            layout
+        };
+        store.adopt(layout(1)).unwrap();
         let wanted = Arc::new(Notify::new());
         let (stop, stopped) = watch::channel(false);
         let never = Duration::from_secs(100_000);
         let following = tokio::spawn(follow_layout(
             Arc::clone(&store),
-            vec!["silent:1".into()],
+            Vec::new(),
             None,
             FollowPace {
                 without_layout: never,
@@ -292,7 +301,7 @@ mod tests {
             move |address: String, have| async move {
                 match (address.as_str(), have) {
                     ("silent:1", _) if have == 1 => Err("it is gone".to_owned()),
-                    ("member:1", 1..5) => Ok(Some(layout(7, have + 1, "member:1"))),
+                    ("member:1", 1..5) => Ok(Some(layout(have + 1))),
                     _ => std::future::pending().await,
                 }
             },

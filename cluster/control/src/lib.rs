@@ -4,6 +4,7 @@
 pub mod acceptor;
 pub mod admission;
 pub mod announce;
+pub mod arrival;
 pub mod authority;
 mod boots;
 mod callers;
@@ -19,6 +20,7 @@ pub mod horizons;
 pub mod keyring;
 pub mod layout_store;
 pub mod mirror;
+pub mod peers;
 #[cfg(test)]
 mod pin_tests;
 pub mod plane;

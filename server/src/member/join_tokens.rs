@@ -19,17 +19,17 @@ pub(crate) fn join_tokens(
 ) -> JoinTokens {
     let drawn_here = authority.clone();
     let holder = Arc::clone(&admission);
-    let issue = move |role, valid_for: Option<Duration>| {
+    let issue = move |role, valid_for: Option<Duration>, replace: Option<String>| {
         let role = match role {
             TokenRole::Node => Role::Node,
             TokenRole::Gateway => Role::Gateway,
         };
         let valid_for = valid_for.unwrap_or(TOKEN_VALID_FOR);
         let token = match (&authority, admission.layouts.current()) {
-            (Some(authority), None) => authority
+            (Some(authority), None) if replace.is_none() => authority
                 .issue_token(role, valid_for)
                 .map_err(|error| error.to_string())?,
-            _ => admission.issue_token(role, valid_for)?,
+            _ => admission.issue_token(role, valid_for, replace.as_deref())?,
         };
         Ok(token.to_string())
     };

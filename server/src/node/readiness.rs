@@ -47,6 +47,9 @@ pub(super) fn node_ready(
             {
                 return (false, removed::REASON.to_owned());
             }
+            if let Some(advice) = node.arrival_advice() {
+                return (false, advice);
+            }
             let holds_some = layout.is_none_or(|layout| layout.is_holder(node.id()));
             if ping.serving.is_empty() && holds_some {
                 return (false, "no disk takes writes".to_owned());

@@ -10,6 +10,7 @@ use crate::settings::storage::with_storage_settings;
 use crate::settings::{self, absolute, data_folder, listen_at, read_listen_at};
 use clap::Args;
 use ringfort_control::file::Secrecy;
+use ringfort_control::layout_store::look_at_layout;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::message::Role;
 use serde::{Deserialize, Serialize};
@@ -51,9 +52,17 @@ with_gateway_settings! { with_storage_settings! {
         /// The zone (failure domain): replicas are kept in distinct zones, if there are enough; fixed when the node joins
         #[arg(long, env = "RINGFORT_ZONE")]
         pub zone: Option<String>,
-        /// Where other processes reach --listen, HOST:PORT; fixed when the node joins [default: --listen]
+        /// Where other processes reach --listen, HOST:PORT [default: --listen]
         #[arg(long, env = "RINGFORT_ADVERTISE")]
         pub advertise: Option<String>,
+        /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
+        #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub peer: Vec<String>,
+        /// Confirm that this node has left that address and is no clone, HOST:PORT; needed only if most nodes have moved or are down
+        #[arg(long, env = "RINGFORT_MOVED_FROM")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub moved_from: Option<String>,
         /// A folder for a disk (repeatable); later starts can add more [default: disk1 in --data]
         #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
         pub disk: Vec<PathBuf>,
@@ -99,6 +108,16 @@ pub(crate) fn advertised(listen: SocketAddr, said: Option<&str>) -> Result<Strin
     }
 }
 
+/// Validates `--peer` and `--moved-from`.
+pub(crate) fn check_peers(peers: &[String], moved_from: Option<&String>) -> Result<(), Failure> {
+    match peers.iter().chain(moved_from).find(|it| !is_host_and_port(it)) {
+        None => Ok(()),
+        Some(said) => Err(Failure::usage(format!(
+            "--peer and --moved-from take a host and a port, such as n1.example.net:9010, not `{said}`"
+        ))),
+    }
+}
+
 fn is_host_and_port(text: &str) -> bool {
     if let Ok(address) = text.parse::<SocketAddr>() {
         // 0.0.0.0 is allowed: it works while all processes share a machine.
@@ -124,6 +143,7 @@ impl NodeSettings {
             ("--website-listen", args.s3_listen.and(args.website_listen)),
         ])?;
         let advertise = advertised(listen, args.advertise.as_deref())?;
+        check_peers(&args.peer, args.moved_from.as_ref())?;
         // A later start may come from another folder.
         let data = absolute(data)?;
         let disks = match args.disk.is_empty() {
@@ -145,6 +165,14 @@ impl NodeSettings {
         })
     }
 
+    /// Saves a new address.
+    pub(super) fn remember_address(&self) -> Result<(), Failure> {
+        match folder::read_json::<NodeArgs>(&remembered_path(&self.data))? {
+            Some(kept) if kept.advertise.as_ref() != Some(&self.advertise) => self.remember(),
+            _ => Ok(()),
+        }
+    }
+
     /// Saves what later starts must reuse.
     pub fn remember(&self) -> Result<(), Failure> {
         let kept = NodeArgs {
@@ -162,7 +190,7 @@ impl NodeSettings {
     }
 }
 
-/// A member's name, zone and address are in the layout: saying something else now would have no effect.
+/// A member's name and zone are in the layout: saying something else now would have no effect.
 fn check_unchanged(said: &NodeArgs, kept: &NodeArgs) -> Result<(), Failure> {
     let fixed = |flag: &str, said: Option<String>, kept: Option<String>| match (said, kept) {
         (Some(said), Some(kept)) if unquote(&said) != unquote(&kept) => {
@@ -173,18 +201,7 @@ fn check_unchanged(said: &NodeArgs, kept: &NodeArgs) -> Result<(), Failure> {
         _ => Ok(()),
     };
     fixed("--name", said.name.clone(), kept.name.clone())?;
-    fixed("--zone", said.zone.clone(), kept.zone.clone())?;
-    fixed(
-        "--advertise",
-        said.advertise.clone(),
-        kept.advertise.clone(),
-    )?;
-    let was = kept.listen.map(|a| a.to_string());
-    let is = said.listen.map(|a| a.to_string());
-    if was.is_some() && was == kept.advertise && said.advertise.is_none() {
-        fixed("--listen", is, was)?;
-    }
-    Ok(())
+    fixed("--zone", said.zone.clone(), kept.zone.clone())
 }
 
 /// Flags, then file, then remembered settings. Disks are only those named now (see `disks`).
@@ -201,6 +218,15 @@ pub(super) fn layers(flags: NodeArgs) -> Result<(NodeArgs, PathBuf), Failure> {
             check_unchanged(&said, &kept)?;
             let mut args = settings::layered(&[&said, &kept])?;
             args.disk = said.disk;
+            // An address that came from --listen follows it.
+            if args.listen != kept.listen && kept.listen.map(|it| it.to_string()) == kept.advertise {
+                args.advertise = said.advertise;
+            }
+            if args.advertise != kept.advertise && matches!(look_at_layout(&data), Ok(None)) {
+                return Err(Failure::usage(
+                    "this node cannot move before its cluster has formed: start it without --listen and --advertise first",
+                ));
+            }
             args
         }
         None => said,

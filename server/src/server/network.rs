@@ -50,7 +50,7 @@ pub(super) fn no_tokens() -> JoinTokens {
     let why =
         "other machines cannot reach this server: restart it once with --node-listen HOST:PORT";
     JoinTokens {
-        issue: Arc::new(move |_, _| Err(why.to_owned())),
+        issue: Arc::new(move |_, _, _| Err(why.to_owned())),
         revoke: Arc::new(move |_| Box::pin(std::future::ready(Err(why.to_owned())))),
     }
 }
@@ -59,6 +59,7 @@ pub(super) fn no_tokens() -> JoinTokens {
 /// others reach `listen`.
 pub(super) async fn open(
     process: &Process,
+    args: &super::ServerArgs,
     (node, cluster): (NodeId, ClusterId),
     (listen, advertised): (SocketAddr, &str),
     layouts: &LayoutStore,
@@ -79,7 +80,8 @@ pub(super) async fn open(
     Ok(ClusterNetwork {
         listener,
         address: advertised.to_owned(),
-        may_have_moved: true,
+        moved_from: args.moved_from.clone(),
+        peers: args.peer.clone(),
         // The layout names whoever has joined.
         seeds: Vec::new(),
         connections: Connections::new(

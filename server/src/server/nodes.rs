@@ -15,7 +15,7 @@ use ringfort_wire::task::spawn_boxed;
 use std::sync::Arc;
 
 /// Where a node is that no other process reaches.
-const IN_PROCESS: &str = "in-process:1";
+pub(crate) const IN_PROCESS: &str = "in-process:1";
 
 /// A node's name, by its place among them. The one of a store has the first of the names that nodes on other machines get.
 fn name(made: &ServerManifest, at: usize) -> String {

@@ -43,6 +43,14 @@ with_gateway_settings! { with_storage_settings! {
         /// The address at which other machines reach --node-listen, HOST:PORT; stored in the data folder [default: --node-listen]
         #[arg(long, env = "RINGFORT_ADVERTISE")]
         pub(super) advertise: Option<String>,
+        /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
+        #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub(super) peer: Vec<String>,
+        /// Confirm that this node has left that address and is no clone, HOST:PORT; needed only if most nodes have moved or are down
+        #[arg(long, env = "RINGFORT_MOVED_FROM")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub(super) moved_from: Option<String>,
         /// Create this many storage nodes in one folder, to try out a cluster; fixed at the first start
         #[arg(long, env = "RINGFORT_NODES")]
         pub(super) nodes: Option<u16>,

@@ -176,6 +176,9 @@ fn reached_at(
     let kept_listen = kept.and_then(|kept| kept.listen);
     let Some(listen) = args.node_listen.or(kept_listen) else {
         return match &args.advertise {
+            None if !args.peer.is_empty() || args.moved_from.is_some() => Err(Failure::usage(
+                "--peer and --moved-from are for a server with --node-listen: leave them out",
+            )),
             None => Ok(None),
             Some(_) => Err(Failure::usage(
                 "--advertise is the address at which others reach --node-listen: give both",

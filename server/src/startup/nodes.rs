@@ -19,7 +19,7 @@ use ringfort_wire::transport::{Service, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// How long a start waits until the layout has the node's address.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
@@ -29,8 +29,10 @@ pub(crate) struct ClusterNetwork {
     pub(crate) listener: ReservedListener,
     /// Where the others reach the listener.
     pub(crate) address: String,
-    /// Whether the address can differ from that of the last start.
-    pub(crate) may_have_moved: bool,
+    /// The address that an operator says it has left.
+    pub(crate) moved_from: Option<String>,
+    /// Addresses to try for silent nodes.
+    pub(crate) peers: Vec<String>,
     /// Whom to ask for the first layout.
     pub(crate) seeds: Vec<String>,
     pub(crate) connections: Connections,
@@ -86,22 +88,24 @@ pub(crate) async fn start(
         service = Some(started.service);
     }
     if let Some(network) = &network {
-        if network.may_have_moved {
-            // A node alone decides that at once. Others may not be available yet: then it continues in the background.
-            let mut announcing =
-                assembly.announce_address(parts.nodes[0].id(), &network.address, stops);
-            if timeout(ANNOUNCED_WITHIN, &mut announcing).await.is_err() {
-                jobs.push(announcing);
-            }
+        // Left in place, the flag would confirm a later clone.
+        if network.moved_from.as_ref() == Some(&network.address) {
+            return Err(Failure::usage("--moved-from is this node's present address: give its old one, or leave out the flag"));
         }
+        let checked = assembly.check_alone(parts.nodes[0].id()).await;
+        checked.map_err(Failure::usage)?;
         let runner = assembly.coordinator().jobs();
-        network.connections.follow_addresses(runner, layouts);
+        network.connections.follow_addresses(runner, layouts, &network.peers);
     }
     for job in jobs.into_iter().chain(assembly.jobs(stops)) {
         spawn_boxed(job);
     }
     if let Some((network, service)) = network.zip(service) {
         parts.serving_peers = Some(network.serve(service, process, &parts).await?);
+        let deadline = Instant::now() + ANNOUNCED_WITHIN;
+        // A node alone moves at once. Others may not be available yet: then it continues in the background.
+        let mut shown = layouts.subscribe();
+        while parts.nodes[0].arrival_advice().is_some() && timeout_at(deadline, shown.changed()).await.is_ok() {}
     }
     Ok(parts)
 }
@@ -116,6 +120,7 @@ impl ClusterNetwork {
             ask_layout: member::ask_layout(Arc::clone(transport)),
             seeds: self.seeds.clone(),
             own_address: self.address.clone(),
+moved_from: self.moved_from.clone(),
             is_watched,
         }
     }

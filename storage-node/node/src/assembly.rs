@@ -6,7 +6,8 @@
 use crate::node::{Node, NodeConfig, NodeStartError, OpenDisk};
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
-use ringfort_control::announce::announce_address;
+use ringfort_control::announce::announce_arrival;
+use ringfort_control::arrival::Arrival;
 use ringfort_control::authority::Authority;
 use ringfort_control::change::apply_changes;
 use ringfort_control::claims::Claims;
@@ -23,6 +24,7 @@ use ringfort_control::service::{ControlDoor, ControlService};
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_jobs::JobRunner;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::link::Pulse;
@@ -148,6 +150,8 @@ pub struct Others {
     pub seeds: Vec<String>,
     /// Where the others reach this process.
     pub own_address: String,
+    /// The address that it has left for good, according to an operator.
+    pub moved_from: Option<String>,
     /// Whether a gateway in this process watches the nodes.
     pub is_watched: bool,
 }
@@ -266,6 +270,11 @@ impl Assembly {
         let recovery = RecoveryStore::open(&open.folder, Arc::clone(&self.options.layouts))?;
         let recovery = Arc::new(recovery);
         let mut jobs = self.jobs_of(&open.node, stops);
+        if let Some(arrival) = self.arrival(open.node.id()) {
+            open.acceptor.set_arrival(arrival.clone());
+            open.node.set_arrival(arrival.clone());
+            jobs.push(self.announce_arrival(&open.node, arrival, stops));
+        }
         let authority = admitting.as_ref().and_then(|by| by.authority.clone());
         let keyring = Arc::new(Keyring::new(
             &open.folder,
@@ -299,18 +308,45 @@ impl Assembly {
         })
     }
 
-    /// Updates a node's address in the layout, since it may have changed since the last start.
+    fn arrival(&self, node: NodeId) -> Option<Arrival> {
+        self.options.others.as_ref().map(|others| Arrival {
+            node,
+            address: others.own_address.clone(),
+            moved_from: others.moved_from.clone(),
+        })
+    }
+
+    /// Fails with a sentence if the node would displace one that still runs. Await it before any job runs, or the node serves.
     #[must_use]
-    pub fn announce_address(
-        &self,
-        node: NodeId,
-        address: &str,
-        stops: &watch::Receiver<bool>,
-    ) -> BoxFuture<()> {
+    pub fn check_alone(&self, node: NodeId) -> BoxFuture<Result<(), String>> {
+        let ask = self.options.others.as_ref().map(|it| Arc::clone(&it.ask_layout));
+        let known = (self.arrival(node), self.options.layouts.current(), ask);
+        Box::pin(async move {
+            match known {
+                (Some(arrival), Some(layout), Some(ask)) => arrival.check_alone(&layout, &ask).await,
+                _ => Ok(()),
+            }
+        })
+    }
+
+    fn announce_arrival(&self, node: &Arc<Node>, arrival: Arrival, stops: &watch::Receiver<bool>) -> BoxFuture<()> {
+        let reported = Arc::downgrade(node);
+        self.coordinator.add_reporter(move |report| {
+            report.arrival = reported.upgrade().and_then(|it| it.arrival_advice());
+        });
+        let runner = self.coordinator.jobs().for_node(node.id());
         let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
-        let (runner, address) = (self.coordinator.jobs().for_node(node), address.to_owned());
-        supervised(&runner, "announce-address", stops, move |stops| {
-            announce_address(plane.clone(), &layouts, node, &address, stops)
+        let wanted = self.coordinator.layout_wanted();
+        let shared = (plane, layouts, wanted, arrival, Arc::clone(node));
+        supervised(&runner, "announce-address", stops, move |mut stops| {
+            let (plane, layouts, wanted, arrival, node) = shared.clone();
+            async move {
+                let proof = |layout: &Layout| node.disk_proof(layout);
+                tokio::select! {
+                    () = announce_arrival(&plane, &layouts, &wanted, &arrival, &proof) => {}
+                    _ = stops.wait_for(|ends| *ends) => {}
+                }
+            }
         })
     }
 
@@ -409,7 +445,8 @@ impl Assembly {
             Arc::clone(&self.horizons),
             self.options.conductor.clone(),
         )
-        .with_view(node.conductor_view());
+        .with_arrival(self.arrival(node.id()))
+.with_view(node.conductor_view());
         let runner = self.coordinator.jobs().for_node(node.id());
         let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
         let (announced, monitored) = (Arc::clone(node), Arc::clone(node));

@@ -3,6 +3,7 @@
 //! An old copy ends all its identities and starts over: it copies its partitions from the others and keeps its chunks. If the
 //! others cannot do without it, it takes no action and reports the problem.
 
+use crate::node::Node;
 use crate::replica::DiskReplica;
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
@@ -27,7 +28,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 /// Keeps asking, and returns once the node's disk may vote.
 pub(crate) async fn claim_disk(
-    node: NodeId,
+    node: &Node,
     disk: &DiskReplica,
     transport: &dyn Transport,
     mut layouts: watch::Receiver<Option<Arc<Layout>>>,
@@ -48,7 +49,7 @@ pub(crate) async fn claim_disk(
         let (control, _) = layout.control_ids();
         // The first member that answers decides for all disks that ask at the same time.
         let asked = control[turn % control.len()];
-        match ask((node, disk), transport, asked, given_up).await {
+        match ask((node.id(), disk), transport, asked, given_up).await {
             Ok((taken_at, ClaimAnswer::Taken)) => {
                 // The disk votes only once its own node has the layout that confirms this start. Any layout that a recovery may
                 // use then includes the start.
@@ -58,7 +59,11 @@ pub(crate) async fn claim_disk(
                 }
                 return std::future::pending().await;
             }
-            Ok((_, ClaimAnswer::Unknown)) => tokio::time::sleep(PAUSE).await,
+            Ok((_, ClaimAnswer::Unknown)) => {
+                // An older release does not know that an heir may claim its predecessor's disks.
+                turn = turn.wrapping_add(1);
+                tokio::time::sleep(PAUSE).await;
+            }
             Ok((_, ClaimAnswer::OldCopy { may_begin_anew, .. })) if !may_begin_anew => {
                 refuse_old_copy(disk);
                 tokio::time::sleep(LONG_PAUSE).await;
@@ -75,6 +80,12 @@ pub(crate) async fn claim_disk(
                 }
                 // An old copy's own layout may lack the partitions of newer storage classes.
                 let layout = layout_from(&mut layouts, judged_at).await;
+                if node.is_arriving(&layout) {
+                    let why = "this is an old copy of a disk, which cannot start over at a new address or in another node";
+                    disk.start().refuse(DiskFault::OldCopy, why.to_owned());
+                    tokio::time::sleep(LONG_PAUSE).await;
+                    continue;
+                }
                 given_up = reset_old_copy(disk, &layout, Epoch(version), horizon).await;
                 if given_up.is_none() {
                     tokio::time::sleep(LONG_PAUSE).await;

@@ -1,5 +1,6 @@
 //! A storage node: its disks, and the jobs that maintain them. Cheap to clone.
 
+mod arrival;
 mod compaction;
 mod disks;
 mod jobs;
@@ -16,6 +17,7 @@ use crate::replica::DiskReplica;
 use crate::service::GatewayReports;
 use disks::{Disks, OnOpen, Slot};
 use parking_lot::Mutex;
+use ringfort_control::arrival::Arrival;
 use ringfort_control::conductor::ConductorView;
 use ringfort_coordinator::Coordinator;
 use ringfort_engine::disk::Disk;
@@ -117,6 +119,7 @@ struct Inner {
     sweep_board: SweepBoard,
     progress: Mutex<progress::RepairProgress>,
     conductor_view: Arc<ConductorView>,
+    arrival: OnceLock<Arrival>,
     joins: Arc<Mutex<JoinTotals>>,
     /// The coordinator for its repairs, set once the node runs.
     coordinator: OnceLock<Arc<Coordinator>>,
@@ -183,6 +186,7 @@ impl Node {
                 sweep_board: SweepBoard::default(),
                 progress: Mutex::default(),
                 conductor_view: Arc::default(),
+arrival: OnceLock::new(),
                 joins: Arc::default(),
                 coordinator: OnceLock::new(),
                 scrubs,

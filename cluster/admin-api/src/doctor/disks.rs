@@ -123,6 +123,10 @@ fn is_rebuild_confirmed(status: &ClusterStatus) -> bool {
 /// What to do about a disk whose device is not at fault.
 fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<String> {
     let node = &node.name;
+    let mut own = status.processes.iter().filter(|it| it.name == *node);
+    if own.any(|it| it.report.arrival.is_some()) {
+        return Some(format!("Keep the disk, and see why {node} has not finished moving."));
+    }
     Some(match disk.fault.filter(|_| disk.standing != "out")? {
         DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,
         DiskFault::Opening => {

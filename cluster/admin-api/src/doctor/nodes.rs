@@ -26,6 +26,26 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     garbage(status, findings);
 }
 
+pub(super) fn moving(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    findings.extend(status.processes.iter().filter_map(|process| {
+        let (name, advice) = (&process.name, process.report.arrival.as_ref()?);
+        let what = format!("Node {name} has moved or was reinstalled, and does not serve yet.");
+        Some(problem(FindingCode::NodeMoving, name, what, format!("Node {advice}.")).passing())
+    }));
+}
+
+/// What helps if a silent node still has its disks.
+fn with_its_disks(status: &ClusterStatus, node: &NodeState) -> String {
+    if status.control.answering.len() * 2 <= status.control.members.len() {
+        return "If it has a new address, restart this process with `--peer HOST:PORT`.".to_owned();
+    }
+    format!(
+        "If it has lost only its --data folder, let it join with its disks and a token from `ringfort cluster token --role node \
+         --replace {}`.",
+        quoted(&node.name)
+    )
+}
+
 /// Whether enough disks of other nodes are there to take what a node holds.
 fn can_spare(status: &ClusterStatus, node: &NodeState) -> bool {
     let others = status
@@ -55,7 +75,7 @@ fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
         "out" => Some(out(node, can_spare, status.may_need_old_disks())),
         "maintenance" => Some(in_maintenance(node)),
         _ if node.is_reachable => heard(node),
-        _ => Some(silent(node, can_spare)),
+        _ => Some(silent(status, node, can_spare)),
     }
 }
 
@@ -123,7 +143,7 @@ fn in_maintenance(node: &NodeState) -> Finding {
     )
 }
 
-fn silent(node: &NodeState, can_spare: bool) -> Finding {
+fn silent(status: &ClusterStatus, node: &NodeState, can_spare: bool) -> Finding {
     let (name, watch) = (node.name.as_str(), &node.watch);
     let is_down = watch.condition.as_deref() == Some("down");
     let since = match is_down && watch.since_ms > 0 {
@@ -155,8 +175,8 @@ fn silent(node: &NodeState, can_spare: bool) -> Finding {
         name,
         format!("Node {name} {state}: {} has not answered{since}{why}.{follows}", node.address),
         format!(
-            "Start {name}, or check its log and its network. If it is lost for good, run `ringfort layout apply --out {}`{then}.",
-            quoted(name)
+            "Start {name}, or check its log and its network. If it is lost for good, run `ringfort layout apply --out {}`{then}. {}",
+            quoted(name), with_its_disks(status, node)
         ),
     )
     .passing()

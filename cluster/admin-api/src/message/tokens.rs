@@ -26,7 +26,7 @@ pub enum TokenRole {
 }
 
 /// Make a join token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
     /// For what.
@@ -34,6 +34,9 @@ pub struct CreateToken {
     /// How long it is valid, in seconds. Earlier releases reject this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_for_s: Option<u64>,
+    /// The name of a node whose disks the joining node takes over. Earlier releases reject this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace: Option<String>,
 }
 
 /// Make a join token worth nothing.

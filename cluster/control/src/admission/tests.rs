@@ -106,7 +106,7 @@ async fn a_revoked_token_and_one_past_its_end_admit_nobody() {
     let key = NodeKey::generate().unwrap();
     let drawn = holder
         .admission
-        .issue_token(Role::Node, Duration::from_secs(3600))
+        .issue_token(Role::Node, Duration::from_secs(3600), None)
         .unwrap();
     let mut request = holder.request(Role::Node, 2, &key);
     request.secret = drawn.secret;

@@ -151,7 +151,7 @@ pub(super) async fn survey(
 
 fn of_acceptor(error: AcceptorError) -> NodeError {
     let code = match error {
-        AcceptorError::Lost => NodeErrorCode::Unavailable,
+        AcceptorError::Lost | AcceptorError::Moved => NodeErrorCode::Unavailable,
         AcceptorError::Foreign(_) => NodeErrorCode::Malformed,
         AcceptorError::File(_) => NodeErrorCode::Io,
     };

@@ -46,6 +46,8 @@ pub struct ProcessState {
 pub struct ProcessReport {
     /// Its first node, if it has any.
     pub node: Option<NodeId>,
+    /// Why that node has not finished moving, or replacing another, and what helps.
+    pub arrival: Option<String>,
     /// Its clock, in milliseconds since 1970.
     pub clock_ms: u64,
 }

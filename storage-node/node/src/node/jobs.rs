@@ -127,7 +127,7 @@ impl Node {
         );
         tokio::join!(
             jobs.supervise("claim-disk", || async {
-                claim_disk(self.id(), disk, transport, self.inner.layout.clone()).await;
+                claim_disk(self, disk, transport, self.inner.layout.clone()).await;
                 taken.notify_one();
             }),
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
@@ -149,8 +149,15 @@ impl Node {
         layouts: Arc<LayoutStore>,
         mut shutdown: watch::Receiver<bool>,
     ) {
+        let settled = async {
+            self.inner.disks.when_settled().await;
+            // A clone's empty disk must not replace the original's.
+            let has_arrived = |it: &Layout| it.node(self.id()).is_some() && !self.is_arriving(it);
+            let mut shown = layouts.subscribe();
+            drop(shown.wait_for(|it| it.as_deref().is_some_and(has_arrived)).await);
+        };
         tokio::select! {
-            () = self.inner.disks.when_settled() => {}
+            () = settled => {}
             _ = shutdown.wait_for(|ends| *ends) => return,
         }
         let found = FoundDisks {

@@ -375,7 +375,7 @@ fn sync_status(node: &Node) -> SyncStatusReply {
             let why = disk.is_over();
             let is_closed = why.is_some();
             // A disk reported as closed is put out for good, so omit one that a restart or other disks may fix.
-            let is_curable = is_closed && !disk.is_lost();
+            let is_curable = is_closed && (!disk.is_lost() || node.is_arriving(&layout));
             if !is_curable {
                 reply.used.push((disk.id(), disk.status().live_bytes));
                 reply.closed.extend(why.map(|why| (disk.id(), why)));

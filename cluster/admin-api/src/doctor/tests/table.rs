@@ -123,6 +123,15 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         CloneRunning => clone(it, "running").error = None,
         CloneWaiting => clone(it, "running").error = why,
         CloneIncomplete => clone(it, "incomplete").error = why,
+        NodeMoving => {
+            let mut process = ringfort_wire::message::ProcessState {
+                name: "n2".into(),
+                ..Default::default()
+            };
+            process.report.clock_ms = it.at_ms;
+            process.report.arrival = Some("n2 needs a majority".into());
+            it.processes.push(process);
+        }
         NodeSilent => die(it, 2, "down"),
         NodeOut => it.nodes[1].watch.standing = "out".into(),
         NodeInMaintenance => it.nodes[1].watch.standing = "maintenance".into(),
