@@ -374,8 +374,17 @@ impl Connections {
     }
 
     /// Keeps the address book at the newest layout, and looks for silent nodes at `peers`.
-    pub(crate) fn follow_addresses(&self, jobs: &JobRunner, layouts: &Arc<LayoutStore>, peers: &[String]) {
-        let shared = (Arc::clone(&self.transport), Arc::clone(layouts), peers.to_vec());
+    pub(crate) fn follow_addresses(
+        &self,
+        jobs: &JobRunner,
+        layouts: &Arc<LayoutStore>,
+        peers: &[String],
+    ) {
+        let shared = (
+            Arc::clone(&self.transport),
+            Arc::clone(layouts),
+            peers.to_vec(),
+        );
         spawn_boxed(jobs.supervise("update-addresses", move || {
             let (transport, layouts, peers) = shared.clone();
             let ask = ask_layout(Arc::clone(&transport));

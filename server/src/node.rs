@@ -11,8 +11,8 @@ mod unused;
 
 pub(crate) use disks::choose as choose_disks;
 pub use disks::remembered_disks;
-pub(crate) use settings::{advertised, check_peers};
 pub use settings::{NodeArgs, NodeSettings};
+pub(crate) use settings::{advertised, check_peers};
 pub use unused::check_unused;
 
 use crate::drain::Signals;
@@ -234,8 +234,8 @@ impl NodeProcess {
         Ok(ClusterNetwork {
             listener,
             address: self.settings.advertise.clone(),
-moved_from: self.args.moved_from.clone(),
-peers: self.args.peer.clone(),
+            moved_from: self.args.moved_from.clone(),
+            peers: self.args.peer.clone(),
             seeds: membership.seeds.clone(),
             authority_sha256: fingerprint(connections.identity.authority()),
             connections,

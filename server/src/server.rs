@@ -224,7 +224,9 @@ impl ProcessKind for ServerProcess {
         }
         let store = self.store.as_ref();
         let network = match store.and_then(Store::reached_at) {
-            Some(at) => Some(network::open(process, &self.args, (ids[0], cluster), at, &layouts).await?),
+            Some(at) => {
+                Some(network::open(process, &self.args, (ids[0], cluster), at, &layouts).await?)
+            }
             None => None,
         };
         let opening = nodes::open(

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Creates a token, optionally with a lifetime and a node to replace, or returns why it cannot. Blocks on the disk.
-pub type IssueToken =
-    Arc<dyn Fn(TokenRole, Option<Duration>, Option<String>) -> Result<String, String> + Send + Sync>;
+pub type IssueToken = Arc<
+    dyn Fn(TokenRole, Option<Duration>, Option<String>) -> Result<String, String> + Send + Sync,
+>;
 
 /// Revokes a token, or returns why it cannot.
 pub type RevokeJoinToken = Arc<dyn Fn(String) -> BoxFuture<Result<(), String>> + Send + Sync>;

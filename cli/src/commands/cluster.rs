@@ -363,7 +363,7 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
     };
     let wanted = CreateToken {
         role,
-replace: args.replace,
+        replace: args.replace,
         valid_for_s: args.valid_for.map(|span| span.0.as_secs()),
     };
     let created = args.admin.call(PostToken { body: wanted }).await?;

@@ -77,7 +77,10 @@ fn mark(node: &NodeEntry) -> [u8; 4] {
 
 /// The node that a join's token was issued to replace.
 fn replaced<'a>(layout: &'a Layout, request: &JoinRequest) -> Option<&'a NodeEntry> {
-    layout.nodes.iter().find(|it| request.secret[REPLACES] == mark(it))
+    layout
+        .nodes
+        .iter()
+        .find(|it| request.secret[REPLACES] == mark(it))
 }
 
 /// What a node admits members with.
@@ -119,7 +122,12 @@ impl Admission {
     ///
     /// # Errors
     /// If this node does not hold the authority; says which nodes to ask instead.
-    pub fn issue_token(&self, role: Role, valid_for: Duration, replaces: Option<&str>) -> Result<JoinToken, String> {
+    pub fn issue_token(
+        &self,
+        role: Role,
+        valid_for: Duration,
+        replaces: Option<&str>,
+    ) -> Result<JoinToken, String> {
         let layout = self.layouts.current().ok_or(
             "the cluster has not formed yet: ask the node that `ringfort cluster init` was run for",
         )?;
@@ -138,8 +146,13 @@ impl Admission {
         let mut drawn = [0; TOKEN_HALF];
         self.environment.fill(&mut drawn);
         if let Some(name) = replaces {
-            let old = layout.nodes.iter().find(|it| it.name == name && role == Role::Node);
-            let old = old.ok_or("--replace needs --role node, and the name of a node: `ringfort status` lists them")?;
+            let old = layout
+                .nodes
+                .iter()
+                .find(|it| it.name == name && role == Role::Node);
+            let old = old.ok_or(
+                "--replace needs --role node, and the name of a node: `ringfort status` lists them",
+            )?;
             drawn[REPLACES].copy_from_slice(&mark(old));
         }
         authority.write_end(&mut drawn, end_ms(&self.environment, valid_for));
@@ -418,10 +431,7 @@ impl Admission {
     }
 }
 
-fn control_of(
-    layout: &Layout,
-    what: fn(&NodeEntry) -> String,
-) -> Vec<String> {
+fn control_of(layout: &Layout, what: fn(&NodeEntry) -> String) -> Vec<String> {
     let (control, _) = layout.control_ids();
     let entries = control.iter().filter_map(|id| layout.node(*id));
     entries.map(|(_, node)| what(node)).collect()

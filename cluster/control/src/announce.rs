@@ -2,12 +2,12 @@
 //! address if that has changed. The rules are in `entries` and `arrival`.
 
 use crate::arrival::{Arrival, DiskProof};
-use ringfort_ring::layout::Layout;
 use crate::entries::{self, FoundDisks};
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
 use ringfort_jobs::report;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
 use ringfort_wire::transport::BoxFuture;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -51,7 +51,10 @@ pub async fn announce_arrival(
     let next = |layout: &Layout| arrival.next(layout, proof(layout));
     let (mut shown, began, mut told) = (layouts.subscribe(), Instant::now(), String::new());
     loop {
-        if let Some(layout) = layouts.current().filter(|it| it.node(arrival.node).is_some()) {
+        if let Some(layout) = layouts
+            .current()
+            .filter(|it| it.node(arrival.node).is_some())
+        {
             let Some(advice) = arrival.advice(&layout, proof(&layout)) else {
                 return;
             };

@@ -110,7 +110,8 @@ impl Arrival {
         };
         let (name, old, new) = (&former.name, &former.address, &self.address);
         for _ in 0..PROBES {
-            let (there, here) = tokio::join!(ask(old.clone(), u64::MAX), ask(new.clone(), u64::MAX));
+            let (there, here) =
+                tokio::join!(ask(old.clone(), u64::MAX), ask(new.clone(), u64::MAX));
             if there.is_ok_and(|(node, _)| node == former.id) {
                 return Err(format!(
                     "node {name} still runs at {old}, so this is a copy of it. To move the node, stop it there first. To try out \

@@ -53,9 +53,9 @@ fn take(
     node: NodeId,
     claim: &DiskClaim,
 ) -> ClaimAnswer {
-    let is_own = layout
-        .node_of(claim.disk)
-        .is_some_and(|owner| owner.id == node || crate::replacement::is_heir(layout, node, owner.id));
+    let is_own = layout.node_of(claim.disk).is_some_and(|owner| {
+        owner.id == node || crate::replacement::is_heir(layout, node, owner.id)
+    });
     let Some((at, _)) = next.disk(claim.disk).filter(|_| is_own) else {
         return ClaimAnswer::Unknown;
     };

@@ -259,7 +259,8 @@ impl Conductor {
 
     async fn tick(&self, observations: &mut Observations) {
         for _ in 0..STEPS_MAX {
-            let has_arrived = |layout: &Arc<Layout>| self.arrival.iter().all(|it| it.former(layout).is_none());
+            let has_arrived =
+                |layout: &Arc<Layout>| self.arrival.iter().all(|it| it.former(layout).is_none());
             let Some(layout) = self.layouts.current().filter(has_arrived) else {
                 return self.view.show(None);
             };

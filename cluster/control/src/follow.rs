@@ -6,8 +6,8 @@
 //! layout (see `push`).
 
 use crate::layout_store::LayoutStore;
-use futures_util::{StreamExt as _, TryFutureExt as _};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use ringfort_jobs::{JobRunner, report};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;

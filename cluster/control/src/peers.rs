@@ -41,7 +41,9 @@ pub async fn follow_addresses(
             if let Some(mut layout) = layouts.current() {
                 for ((node, silent), peer) in detours.borrow().iter() {
                     if let Some((at, _)) = layout.node(*node).filter(|it| it.1.address == *silent) {
-                        Arc::make_mut(&mut layout).nodes[at].address.clone_from(peer);
+                        Arc::make_mut(&mut layout).nodes[at]
+                            .address
+                            .clone_from(peer);
                     }
                 }
                 update(&layout);
@@ -67,6 +69,9 @@ async fn detour(
     let (node, newer) = ask(peer.to_owned(), version).await.ok()?;
     take(layouts, peer, newer).await;
     let listed = layouts.current()?.node(node)?.1.address.clone();
-    let is_there = listed == peer || ask(listed.clone(), u64::MAX).await.is_ok_and(|it| it.0 == node);
+    let is_there = listed == peer
+        || ask(listed.clone(), u64::MAX)
+            .await
+            .is_ok_and(|it| it.0 == node);
     (!is_there).then(|| ((node, listed), peer.to_owned()))
 }

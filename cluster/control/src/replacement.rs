@@ -10,8 +10,8 @@
 //! Only its name marks a node as replaced or as an heir, so older releases can read the layout.
 
 use crate::entries::{NewNode, check_unlike, successor};
-use ringfort_ring::id::NodeId;
 use ringfort_ring::assign::remove_node;
+use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeEntry, NodeStanding};
 
 /// In the name of an heir, before the id of the node that it replaces.
@@ -60,26 +60,41 @@ pub(crate) fn take_over(layout: &mut Layout, new: &NewNode) {
 }
 
 /// Adds the heir of `old`, which stays as it is; `None` if the heir is already in the layout.
-pub(crate) fn take_in_heir(layout: &Layout, new: &NewNode, old: NodeId) -> Result<Option<Layout>, String> {
+pub(crate) fn take_in_heir(
+    layout: &Layout,
+    new: &NewNode,
+    old: NodeId,
+) -> Result<Option<Layout>, String> {
     if layout.node(new.id).is_some() {
         return Ok(None);
     }
-    let (_, old) = layout.node(old).ok_or("the node to replace has left the cluster")?;
+    let (_, old) = layout
+        .node(old)
+        .ok_or("the node to replace has left the cluster")?;
     let (name, zone) = (&old.name, &old.zone);
     if new.name != *name || !(new.zone.is_empty() || new.zone == *zone) {
-        return Err(format!("the token replaces `{name}`: give --name {name}, and its old --zone or none"));
+        return Err(format!(
+            "the token replaces `{name}`: give --name {name}, and its old --zone or none"
+        ));
     }
     let heir = format!("{name}{REPLACING}{}", old.id);
     let mut next = successor(layout).ok_or("the layout has run out of version numbers")?;
     for (at, node) in next.nodes.iter_mut().enumerate() {
         let disks = layout.disks.iter().filter(|it| usize::from(it.node) == at);
-        let mut disks = disks.filter(|it| it.standing == DiskStanding::In).map(|it| it.id);
+        let mut disks = disks
+            .filter(|it| it.standing == DiskStanding::In)
+            .map(|it| it.id);
         if node.name == heir {
             // An earlier attempt.
             retire(node);
         } else if node.id != old.id {
             let is_out = node.standing == NodeStanding::Out;
-            check_unlike(new, &node.name, if is_out { "" } else { &node.address }, disks)?;
+            check_unlike(
+                new,
+                &node.name,
+                if is_out { "" } else { &node.address },
+                disks,
+            )?;
         } else if !disks.any(|disk| new.disks.iter().any(|(own, _)| *own == disk)) {
             return Err(format!(
                 "this node has none of the disks of `{name}`: mount them, and give a --disk for each. If they are lost, run \
@@ -87,7 +102,12 @@ pub(crate) fn take_in_heir(layout: &Layout, new: &NewNode, old: NodeId) -> Resul
             ));
         }
     }
-    next.nodes.push(NodeEntry::new(new.id, heir, new.address.clone(), zone.clone()));
+    next.nodes.push(NodeEntry::new(
+        new.id,
+        heir,
+        new.address.clone(),
+        zone.clone(),
+    ));
     Ok(Some(next))
 }
 
@@ -99,7 +119,9 @@ pub(crate) fn predecessor<'a>(layout: &'a Layout, name: &str) -> Option<&'a Node
 
 /// Whether `node` is the heir of `old`.
 pub(crate) fn is_heir(layout: &Layout, node: NodeId, old: NodeId) -> bool {
-    let found = layout.node(node).and_then(|(_, it)| predecessor(layout, &it.name));
+    let found = layout
+        .node(node)
+        .and_then(|(_, it)| predecessor(layout, &it.name));
     found.is_some_and(|it| it.id == old)
 }
 
@@ -107,7 +129,11 @@ pub(crate) fn is_heir(layout: &Layout, node: NodeId, old: NodeId) -> bool {
 pub(crate) fn hand_over(layout: &Layout, old: NodeId, heir: NodeId) -> Option<Layout> {
     let ((from, old), (to, _)) = (layout.node(old)?, layout.node(heir)?);
     let mut next = successor(layout)?;
-    for disk in next.disks.iter_mut().filter(|it| usize::from(it.node) == from) {
+    for disk in next
+        .disks
+        .iter_mut()
+        .filter(|it| usize::from(it.node) == from)
+    {
         disk.node = u16::try_from(to).ok()?;
     }
     next.nodes[to].name.clone_from(&old.name);

@@ -110,7 +110,11 @@ pub(crate) fn advertised(listen: SocketAddr, said: Option<&str>) -> Result<Strin
 
 /// Validates `--peer` and `--moved-from`.
 pub(crate) fn check_peers(peers: &[String], moved_from: Option<&String>) -> Result<(), Failure> {
-    match peers.iter().chain(moved_from).find(|it| !is_host_and_port(it)) {
+    match peers
+        .iter()
+        .chain(moved_from)
+        .find(|it| !is_host_and_port(it))
+    {
         None => Ok(()),
         Some(said) => Err(Failure::usage(format!(
             "--peer and --moved-from take a host and a port, such as n1.example.net:9010, not `{said}`"
@@ -219,7 +223,8 @@ pub(super) fn layers(flags: NodeArgs) -> Result<(NodeArgs, PathBuf), Failure> {
             let mut args = settings::layered(&[&said, &kept])?;
             args.disk = said.disk;
             // An address that came from --listen follows it.
-            if args.listen != kept.listen && kept.listen.map(|it| it.to_string()) == kept.advertise {
+            if args.listen != kept.listen && kept.listen.map(|it| it.to_string()) == kept.advertise
+            {
                 args.advertise = said.advertise;
             }
             if args.advertise != kept.advertise && matches!(look_at_layout(&data), Ok(None)) {

@@ -90,12 +90,16 @@ pub(crate) async fn start(
     if let Some(network) = &network {
         // Left in place, the flag would confirm a later clone.
         if network.moved_from.as_ref() == Some(&network.address) {
-            return Err(Failure::usage("--moved-from is this node's present address: give its old one, or leave out the flag"));
+            return Err(Failure::usage(
+                "--moved-from is this node's present address: give its old one, or leave out the flag",
+            ));
         }
         let checked = assembly.check_alone(parts.nodes[0].id()).await;
         checked.map_err(Failure::usage)?;
         let runner = assembly.coordinator().jobs();
-        network.connections.follow_addresses(runner, layouts, &network.peers);
+        network
+            .connections
+            .follow_addresses(runner, layouts, &network.peers);
     }
     for job in jobs.into_iter().chain(assembly.jobs(stops)) {
         spawn_boxed(job);
@@ -105,7 +109,9 @@ pub(crate) async fn start(
         let deadline = Instant::now() + ANNOUNCED_WITHIN;
         // A node alone moves at once. Others may not be available yet: then it continues in the background.
         let mut shown = layouts.subscribe();
-        while parts.nodes[0].arrival_advice().is_some() && timeout_at(deadline, shown.changed()).await.is_ok() {}
+        while parts.nodes[0].arrival_advice().is_some()
+            && timeout_at(deadline, shown.changed()).await.is_ok()
+        {}
     }
     Ok(parts)
 }
@@ -120,7 +126,7 @@ impl ClusterNetwork {
             ask_layout: member::ask_layout(Arc::clone(transport)),
             seeds: self.seeds.clone(),
             own_address: self.address.clone(),
-moved_from: self.moved_from.clone(),
+            moved_from: self.moved_from.clone(),
             is_watched,
         }
     }

@@ -319,17 +319,28 @@ impl Assembly {
     /// Fails with a sentence if the node would displace one that still runs. Await it before any job runs, or the node serves.
     #[must_use]
     pub fn check_alone(&self, node: NodeId) -> BoxFuture<Result<(), String>> {
-        let ask = self.options.others.as_ref().map(|it| Arc::clone(&it.ask_layout));
+        let ask = self
+            .options
+            .others
+            .as_ref()
+            .map(|it| Arc::clone(&it.ask_layout));
         let known = (self.arrival(node), self.options.layouts.current(), ask);
         Box::pin(async move {
             match known {
-                (Some(arrival), Some(layout), Some(ask)) => arrival.check_alone(&layout, &ask).await,
+                (Some(arrival), Some(layout), Some(ask)) => {
+                    arrival.check_alone(&layout, &ask).await
+                }
                 _ => Ok(()),
             }
         })
     }
 
-    fn announce_arrival(&self, node: &Arc<Node>, arrival: Arrival, stops: &watch::Receiver<bool>) -> BoxFuture<()> {
+    fn announce_arrival(
+        &self,
+        node: &Arc<Node>,
+        arrival: Arrival,
+        stops: &watch::Receiver<bool>,
+    ) -> BoxFuture<()> {
         let reported = Arc::downgrade(node);
         self.coordinator.add_reporter(move |report| {
             report.arrival = reported.upgrade().and_then(|it| it.arrival_advice());
@@ -446,7 +457,7 @@ impl Assembly {
             self.options.conductor.clone(),
         )
         .with_arrival(self.arrival(node.id()))
-.with_view(node.conductor_view());
+        .with_view(node.conductor_view());
         let runner = self.coordinator.jobs().for_node(node.id());
         let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
         let (announced, monitored) = (Arc::clone(node), Arc::clone(node));

@@ -186,7 +186,7 @@ impl Node {
                 sweep_board: SweepBoard::default(),
                 progress: Mutex::default(),
                 conductor_view: Arc::default(),
-arrival: OnceLock::new(),
+                arrival: OnceLock::new(),
                 joins: Arc::default(),
                 coordinator: OnceLock::new(),
                 scrubs,

@@ -8,6 +8,7 @@ type Process = Received<"ProcessJobs">;
 export type Job = Received<"JobInfo"> & { place: string };
 
 const TITLES: Record<string, string> = {
+  "announce-address": "Announcing its address",
   "announce-disks": "Announcing new disks",
   "apply-layout": "Following layout changes",
   "apply-setup": "Applying the set-up file",

@@ -125,7 +125,9 @@ fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState)
     let node = &node.name;
     let mut own = status.processes.iter().filter(|it| it.name == *node);
     if own.any(|it| it.report.arrival.is_some()) {
-        return Some(format!("Keep the disk, and see why {node} has not finished moving."));
+        return Some(format!(
+            "Keep the disk, and see why {node} has not finished moving."
+        ));
     }
     Some(match disk.fault.filter(|_| disk.standing != "out")? {
         DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,

@@ -30,7 +30,15 @@ pub(super) fn moving(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     findings.extend(status.processes.iter().filter_map(|process| {
         let (name, advice) = (&process.name, process.report.arrival.as_ref()?);
         let what = format!("Node {name} has moved or was reinstalled, and does not serve yet.");
-        Some(problem(FindingCode::NodeMoving, name, what, format!("Node {advice}.")).passing())
+        Some(
+            problem(
+                FindingCode::NodeMoving,
+                name,
+                what,
+                format!("Node {advice}."),
+            )
+            .passing(),
+        )
     }));
 }
 

@@ -31,7 +31,9 @@ impl Node {
             let (_, entry) = layout.disk(disk.id())?;
             let counts = entry.standing == DiskStanding::In && layout.node_of(entry.id) == former;
             // A recovery forgets the starts.
-            let has_passed = entry.boot.map_or(disk.is_taken(), |it| it == disk.start().id());
+            let has_passed = entry
+                .boot
+                .map_or(disk.is_taken(), |it| it == disk.start().id());
             counts.then(|| match disk.fault() {
                 _ if has_passed => DiskProof::Passed,
                 Some((DiskFault::OldCopy | DiskFault::Superseded, _)) => DiskProof::Outdated,

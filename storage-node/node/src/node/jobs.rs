@@ -154,7 +154,11 @@ impl Node {
             // A clone's empty disk must not replace the original's.
             let has_arrived = |it: &Layout| it.node(self.id()).is_some() && !self.is_arriving(it);
             let mut shown = layouts.subscribe();
-            drop(shown.wait_for(|it| it.as_deref().is_some_and(has_arrived)).await);
+            drop(
+                shown
+                    .wait_for(|it| it.as_deref().is_some_and(has_arrived))
+                    .await,
+            );
         };
         tokio::select! {
             () = settled => {}

@@ -82,6 +82,12 @@ pub enum Fault {
     StoreLoses,
     /// Another store takes writes of its own.
     StoreWrites,
+    /// A node gets a new address.
+    Moved,
+    /// All nodes get other addresses at once, most of them each other's.
+    AllMoved,
+    /// A node loses its system disk, and joins again with its data disk.
+    Reinstalled,
 }
 
 /// The features that use another store.
@@ -128,6 +134,9 @@ impl Fault {
         Self::StoreDenies,
         Self::StoreLoses,
         Self::StoreWrites,
+        Self::Moved,
+        Self::AllMoved,
+        Self::Reinstalled,
     ];
 
     /// Those that only seeds with features draw, each with the features of which it needs one, and its chance in permille.
@@ -180,6 +189,9 @@ impl Fault {
                 | Self::ClockSpike
                 | Self::FlippedBit
                 | Self::Recoded
+                | Self::Moved
+                | Self::AllMoved
+                | Self::Reinstalled
         ) && !Self::OF_THE_ENGINE.contains(&self)
             && !self.is_staged()
             && !Self::OF_FEATURES.iter().any(|(fault, ..)| *fault == self)

@@ -142,6 +142,11 @@ impl<'a> Faults<'a> {
             return;
         }
         let fault = self.random.pick(&faults);
+        if matches!(fault, Fault::Moved | Fault::AllMoved | Fault::Reinstalled)
+            && !self.cluster.has_settled()
+        {
+            return;
+        }
         let mut machine = self.random.index(self.cluster.machines.len());
         if fault.destroys() {
             machine = self.damage.victim(self.cluster, machine).await;
@@ -207,6 +212,23 @@ impl<'a> Faults<'a> {
                     }
                     let spread_ms = self.random.between(0, 500);
                     self.later(short_ms + spread_ms, End::Start(machine));
+                }
+            }
+            Fault::Moved | Fault::Reinstalled => {
+                if fault == Fault::Reinstalled {
+                    self.cluster.reinstall(machine);
+                }
+                if fault == Fault::Moved || self.random.chance(300) {
+                    self.cluster.move_one(machine);
+                }
+                let wait_ms = self.random.pick(&[short_ms, short_ms, long_ms]);
+                self.later(wait_ms, End::Start(machine));
+            }
+            Fault::AllMoved => {
+                self.cluster.move_all();
+                for machine in 0..self.cluster.machines.len() {
+                    let wait_ms = self.random.between(20, 1_500);
+                    self.later(wait_ms, End::Start(machine));
                 }
             }
             Fault::GatewayKilled => {

@@ -2,7 +2,7 @@
 
 use super::admin;
 use super::clock::SimulatedClock;
-use super::node::{Process, World, ask_layout, copy_folder, folder_of};
+use super::node::{Process, World, copy_folder, folder_of};
 use crate::clients::reach::{Connecting, Reach, Stream};
 use crate::random::mix;
 use axum::Router;
@@ -41,6 +41,8 @@ pub struct GatewayMachine {
     pub clock: SimulatedClock,
     /// The settings with which it starts.
     pub config: GatewayConfig,
+    /// Its `--peer` flags.
+    pub peers: Vec<String>,
     /// The process, while there is one.
     pub running: Option<(Process, Arc<Gateway>)>,
     /// Built on first use, because most processes never need it.
@@ -58,6 +60,7 @@ impl GatewayMachine {
         Self {
             clock,
             config: GatewayConfig::default(),
+            peers: Vec::new(),
             running: None,
             admin: None,
             consumers: Vec::new(),
@@ -90,9 +93,11 @@ impl GatewayMachine {
         let layouts = LayoutStore::open(&folder, self.world.cluster);
         let layouts = Arc::new(layouts.expect("a gateway's layout reads back"));
         let mut process = Process::new(Arc::clone(&layouts));
-        let line: Arc<dyn Transport> = self.world.network.line(self.id, process.life.clone());
+        let line = self.world.network.line(self.id, process.life.clone());
+        process.spawn(line.follow_addresses(&layouts, &self.peers));
+        let ask = line.ask_layout();
         let coordinator = Arc::new(Coordinator::new(
-            Arc::clone(&line),
+            line as Arc<dyn Transport>,
             layouts.subscribe(),
             environment,
             self.world.limits.coordinator.clone(),
@@ -104,7 +109,10 @@ impl GatewayMachine {
             None,
             FollowPace::default(),
             coordinator.layout_wanted(),
-            ask_layout(line),
+            move |address, version| {
+                let asked = ask(address, version);
+                async move { asked.await.map(|(_, layout)| layout) }
+            },
             stops.clone(),
         ));
         if self.world.limits.is_yielding {

@@ -130,7 +130,7 @@ pub async fn join_in_pairs(
     joins
 }
 
-fn request(secret: [u8; 2 * TOKEN_HALF], id: u64, seed: u64) -> JoinRequest {
+pub(super) fn request(secret: [u8; 2 * TOKEN_HALF], id: u64, seed: u64) -> JoinRequest {
     let signed = CertificateParams::default().serialize_request(&key(seed ^ mix(id)));
     JoinRequest {
         secret,

@@ -12,12 +12,16 @@ use super::mutation::{Liar, Mutation};
 use super::trace::Trace;
 use crate::random::Random;
 use parking_lot::Mutex;
+use ringfort_control::follow::AskLayout;
+use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::peers::follow_addresses;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{CallError, NodeError};
-use ringfort_wire::message::{LinkChunkReply, Request, Response, SPARSE_LISTING};
+use ringfort_wire::message::{GetLayoutRequest, LinkChunkReply, Request, Response, SPARSE_LISTING};
 use ringfort_wire::transport::{BoxFuture, Lane, Peer, Service, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,14 +84,25 @@ pub struct Carried {
     pub linked: u64,
 }
 
+/// Whom a call is for.
+#[derive(Clone)]
+enum Route {
+    /// Whichever node runs on that machine: people and tests need no address book.
+    Machine,
+    /// The node with that certificate, at this address if one is known.
+    Node(Option<String>),
+}
+
 struct End {
+    node: NodeId,
+    address: String,
     service: Arc<dyn Service>,
     life: Life,
 }
 
 struct State {
     random: Random,
-    ends: BTreeMap<NodeId, End>,
+    ends: Vec<End>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     weather: Weather,
     carried: Carried,
@@ -130,7 +145,7 @@ impl Network {
     pub fn new(seed: u64, trace: Trace) -> Self {
         let state = State {
             random: Random::new(seed),
-            ends: BTreeMap::new(),
+            ends: Vec::new(),
             cuts: BTreeSet::new(),
             weather: Weather::default(),
             carried: Carried::default(),
@@ -150,7 +165,25 @@ impl Network {
 
     /// A process listens from now on, until its life is over.
     pub fn listen(&self, node: NodeId, service: Arc<dyn Service>, life: Life) {
-        self.state.lock().ends.insert(node, End { service, life });
+        self.listen_at(super::node::address(node), node, service, life);
+    }
+
+    /// The same at any address.
+    pub(super) fn listen_at(
+        &self,
+        address: String,
+        node: NodeId,
+        service: Arc<dyn Service>,
+        life: Life,
+    ) {
+        let ends = &mut self.state.lock().ends;
+        ends.retain(|end| end.address != address);
+        ends.push(End {
+            node,
+            address,
+            service,
+            life,
+        });
     }
 
     /// The way from a process to all others.
@@ -160,6 +193,7 @@ impl Network {
             network: self.clone(),
             from,
             life,
+            book: Mutex::default(),
         })
     }
 
@@ -255,9 +289,17 @@ impl Network {
         self.state.lock().cuts.contains(&(from, to))
     }
 
-    fn end(&self, node: NodeId) -> Option<(Arc<dyn Service>, Life)> {
+    fn end(&self, node: NodeId, route: &Route) -> Option<(Arc<dyn Service>, Life)> {
         let state = self.state.lock();
-        let end = state.ends.get(&node).filter(|end| !end.life.is_over())?;
+        let is_meant = |end: &&End| match route {
+            Route::Machine => end.node.0[15] == node.0[15],
+            Route::Node(at) => end.node == node && at.as_ref().is_none_or(|at| *at == end.address),
+        };
+        let end = state
+            .ends
+            .iter()
+            .filter(is_meant)
+            .find(|end| !end.life.is_over())?;
         Some((Arc::clone(&end.service), end.life.clone()))
     }
 
@@ -271,6 +313,7 @@ impl Network {
     async fn carry(
         &self,
         (from, to): (NodeId, NodeId),
+        route: &Route,
         mut request: Request,
         payload: Payload,
         deadline: Duration,
@@ -284,7 +327,7 @@ impl Network {
             || format!("#{} {}>{} {request:?}", fate.number, short(from), short(to)),
         );
         // A real link knows that its peer is down, so its failure comes before every other replica's answer.
-        if self.end(to).is_none() && !self.is_cut(from, to) {
+        if self.end(to, route).is_none() && !self.is_cut(from, to) {
             return Err(CallError::Unreachable("not connected".to_owned()));
         }
         sleep(fate.there).await;
@@ -300,7 +343,7 @@ impl Network {
             Request::Prepare(asked) => (Vec::new(), asked.claim.ballot),
             _ => (Vec::new(), Ballot::ZERO),
         };
-        let Some((service, life)) = self.end(to) else {
+        let Some((service, life)) = self.end(to, route) else {
             return Err(CallError::Unreachable("connection refused".to_owned()));
         };
         // A task of its own, as at the server: it ends when it hears that nobody waits, or at the deadline.
@@ -332,7 +375,7 @@ impl Network {
 
     async fn transmit(&self, ends: (NodeId, NodeId), lane: Lane, payload: &[u8]) {
         let link = self.state.lock().narrow_link.clone();
-        let has_gateway = ends.0.max(ends.1).0[15] >= GATEWAYS_FROM;
+        let has_gateway = ends.0.0[15].max(ends.1.0[15]) >= GATEWAYS_FROM;
         if let Some(link) = link
             && has_gateway
             && !payload.is_empty()
@@ -430,6 +473,7 @@ pub struct Line {
     network: Network,
     from: NodeId,
     life: Life,
+    book: Mutex<Option<BTreeMap<NodeId, String>>>,
 }
 
 impl Transport for Line {
@@ -448,6 +492,72 @@ impl Transport for Line {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
+        let route = match &*self.book.lock() {
+            None => Route::Machine,
+            Some(book) => Route::Node(book.get(&node).cloned()),
+        };
+        self.send_by((node, route), lane, request, payload, deadline)
+    }
+}
+
+impl Line {
+    /// Keeps its address book as a process does.
+    pub(super) fn follow_addresses(
+        self: &Arc<Self>,
+        layouts: &Arc<LayoutStore>,
+        peers: &[String],
+    ) -> BoxFuture<()> {
+        let line = Arc::clone(self);
+        *line.book.lock() = Some(BTreeMap::new());
+        let update = move |layout: &Layout| {
+            let nodes = layout.nodes.iter().map(|it| (it.id, it.address.clone()));
+            *line.book.lock() = Some(nodes.collect());
+        };
+        Box::pin(follow_addresses(
+            Arc::clone(layouts),
+            peers.to_vec(),
+            self.ask_layout(),
+            update,
+        ))
+    }
+
+    /// Asks whoever listens at an address for a newer layout.
+    pub(super) fn ask_layout(self: &Arc<Self>) -> AskLayout {
+        let line = Arc::clone(self);
+        Arc::new(move |address, have_version| {
+            let line = Arc::clone(&line);
+            Box::pin(async move {
+                let node = line
+                    .network
+                    .state
+                    .lock()
+                    .ends
+                    .iter()
+                    .find(|it| it.address == address)
+                    .map(|it| it.node);
+                let node = node.ok_or("connection refused")?;
+                let request = Request::GetLayout(GetLayoutRequest { have_version });
+                let (to, within) = ((node, Route::Node(Some(address))), Duration::from_secs(2));
+                match line
+                    .send_by(to, Lane::Metadata, request, Payload::new(), within)
+                    .await
+                {
+                    Ok((Response::GetLayout(reply), _)) => Ok((node, reply.layout)),
+                    Ok(_) => Err("an answer of another kind".to_owned()),
+                    Err(error) => Err(error.to_string()),
+                }
+            })
+        })
+    }
+
+    fn send_by(
+        &self,
+        (node, route): (NodeId, Route),
+        lane: Lane,
+        request: Request,
+        payload: Payload,
+        deadline: Duration,
+    ) -> BoxFuture<Result<(Response, Payload), CallError>> {
         let (network, from, life) = (self.network.clone(), self.from, self.life.clone());
         Box::pin(async move {
             if life.is_over() {
@@ -455,7 +565,7 @@ impl Transport for Line {
             }
             // As over TCP, a call does not time out while its bytes move.
             network.transmit((from, node), lane, &payload).await;
-            let carried = network.carry((from, node), request, payload, deadline);
+            let carried = network.carry((from, node), &route, request, payload, deadline);
             let answer = timeout(deadline, carried).await;
             if let Ok(Ok((_, payload))) = &answer {
                 network.transmit((node, from), lane, payload).await;

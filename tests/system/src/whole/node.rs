@@ -7,6 +7,7 @@ use super::clock::SimulatedClock;
 use super::disk::{MachineDisk, drive};
 use super::limits::Limits;
 use super::network::{Life, Network, short};
+use super::relocation::Joining;
 use super::settings;
 use super::trace::Trace;
 use crate::random::{Random, mix};
@@ -24,13 +25,11 @@ use ringfort_objects::damage::{DamageLog, VerificationPace};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
 use ringfort_storage_node::node::{Node, NodeConfig};
-use ringfort_types::id::Payload;
 use ringfort_wire::authority::Authority;
-use ringfort_wire::message::{GetLayoutRequest, Request, Response};
-use ringfort_wire::transport::{Lane, Service, Transport};
+use ringfort_wire::transport::{Service, Transport};
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -112,6 +111,15 @@ pub struct Machine {
     pub clock: SimulatedClock,
     /// The process, while there is one.
     pub running: Option<Running>,
+    /// Where it listens.
+    pub address: String,
+    /// Its `--peer` flags.
+    pub peers: Vec<String>,
+    /// Its `--moved-from` flag.
+    pub moved_from: Option<String>,
+    /// Why its last process has exited by itself.
+    pub refusal: Arc<OnceLock<String>>,
+    joining: Option<Joining>,
     world: World,
     starts: u64,
     /// Its disk as it was once, for a lie.
@@ -140,7 +148,7 @@ pub struct Running {
     pub recoverer: Arc<Recoverer>,
 }
 
-/// Where a node is said to listen.
+/// Where a node listens at first.
 #[must_use]
 pub fn address(node: NodeId) -> String {
     format!("{}:9010", short(node))
@@ -169,37 +177,6 @@ pub fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Asks an address for a newer layout, as a follower does.
-pub fn ask_layout(
-    line: Arc<dyn Transport>,
-) -> impl Fn(
-    String,
-    u64,
-) -> ringfort_wire::transport::BoxFuture<
-    Result<Option<ringfort_ring::layout::Layout>, String>,
-> {
-    move |address, have_version| {
-        let number = address.trim_start_matches('n').split(':').next();
-        let number = number.and_then(|number| number.parse().ok()).unwrap_or(0);
-        let request = Request::GetLayout(GetLayoutRequest { have_version });
-        let within = Duration::from_secs(2);
-        let asked = line.send(
-            NodeId::from_u128(number),
-            Lane::Metadata,
-            request,
-            Payload::new(),
-            within,
-        );
-        Box::pin(async move {
-            match asked.await {
-                Ok((Response::GetLayout(reply), _)) => Ok(reply.layout),
-                Ok(_) => Err("an answer of another kind".to_owned()),
-                Err(error) => Err(error.to_string()),
-            }
-        })
-    }
 }
 
 /// Has the system bucket decide about the use of tokens.
@@ -231,6 +208,11 @@ impl Machine {
             disk: empty_disk(mix(world.seed ^ mix(u64::from(number)))),
             clock,
             running: None,
+            address: address(NodeId::from_u128(u128::from(number))),
+            peers: Vec::new(),
+            moved_from: None,
+            refusal: Arc::default(),
+            joining: None,
             world: world.clone(),
             starts: 0,
             before: None,
@@ -278,13 +260,15 @@ impl Machine {
             process.spawn(drive(engine, disk, life, Arc::clone(&syncs)));
         }
 
-        let line: Arc<dyn Transport> = world.network.line(self.id, process.life.clone());
+        let line = world.network.line(self.id, process.life.clone());
+        let addresses = line.follow_addresses(&layouts, &self.peers);
         let others = Others {
-            transport: Arc::clone(&line),
+            transport: Arc::clone(&line) as Arc<dyn Transport>,
             introduce: Arc::new(|_, _| {}),
-            ask_layout: Box::new(ask_layout(line)),
+            ask_layout: line.ask_layout(),
             seeds: world.seeds.clone(),
-            own_address: address(self.id),
+            own_address: self.address.clone(),
+            moved_from: self.moved_from.clone(),
             is_watched: false,
         };
         let options = Options {
@@ -318,12 +302,36 @@ impl Machine {
             jobs,
             ..
         } = started.map_err(in_words)?;
-        world
-            .network
-            .listen(self.id, Arc::clone(&service), process.life.clone());
-        let recoverer = Arc::new(assembly.recoverer());
-        for job in jobs.into_iter().chain(assembly.jobs(&stops)) {
-            process.spawn(job);
+        let (network, life) = (world.network.clone(), process.life.clone());
+        let (at, id, served) = (self.address.clone(), self.id, Arc::clone(&service));
+        let listen = move || network.listen_at(at, id, served, life);
+        let joining = self
+            .joining
+            .as_ref()
+            .and_then(|it| it.join(self, world, &node));
+        let (recoverer, checked) = (
+            Arc::new(assembly.recoverer()),
+            assembly.check_alone(self.id),
+        );
+        let jobs = [addresses]
+            .into_iter()
+            .chain(jobs)
+            .chain(assembly.jobs(&stops));
+        self.refusal = Arc::default();
+        if joining.is_none() && node.arrival_advice().is_none() {
+            listen();
+            jobs.for_each(|job| process.spawn(job));
+        } else {
+            let (refusal, life) = (Arc::clone(&self.refusal), process.life.clone());
+            let jobs: Vec<_> = jobs.collect();
+            process.spawn(async move {
+                if let Err(why) = joining.unwrap_or(checked).await {
+                    refusal.get_or_init(|| why);
+                    return life.end();
+                }
+                listen();
+                tokio::task::JoinSet::from_iter(jobs).join_all().await;
+            });
         }
         self.running = Some(Running {
             process,
@@ -440,6 +448,31 @@ impl Machine {
         let noted = folder_of(&self.world, self.id, self.starts).join("disk");
         // Absent: its node never ran.
         drop(std::fs::remove_dir_all(noted));
+    }
+
+    /// The node dies with its system disk. Its next start joins with this token's secret, a new id and the same data disk.
+    pub fn reinstall(&mut self, secret: [u8; 32]) {
+        self.crash(true);
+        let disk = folder_of(&self.world, self.id, self.starts).join("disk");
+        self.starts += 1;
+        self.id.0[..8].copy_from_slice(&self.starts.to_le_bytes());
+        let to = folder_of(&self.world, self.id, self.starts).join("disk");
+        copy_folder(&disk, &to).expect("the folder of the simulation can be written");
+        self.joining = Some(Joining::new(secret));
+    }
+
+    /// A clone of the machine, at another address. It does not run yet.
+    #[must_use]
+    pub fn duplicate(&self, address: &str) -> Self {
+        let mut copy = Self::new(&self.world, self.id.0[15], self.clock.clone());
+        (copy.id, copy.starts) = (self.id, self.starts + 1_000);
+        address.clone_into(&mut copy.address);
+        copy.world.folder.push(address);
+        copy.disk.platter = self.disk.platter.copy_of_synced();
+        copy.disk.platter.set_capacity(Some(settings::DISK_BYTES));
+        let [from, to] = [self, &copy].map(|it| folder_of(&it.world, it.id, it.starts));
+        copy_folder(&from, &to).expect("the folder of the simulation can be written");
+        copy
     }
 
     /// Copies all that would outlast a power cut.

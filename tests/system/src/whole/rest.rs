@@ -121,6 +121,7 @@ fn is_clean(cluster: &Cluster, name: &str, ordered: &[(DiskId, u64)]) -> Result<
 pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), String> {
     let layout = cluster.layout().ok_or("there is no layout")?;
     let services = services(cluster, &layout)?;
+    cluster.check_listed(&layout)?;
     look_at_control(cluster, &layout)?;
     let has_late_garbage = is_compared
         && cluster.has_late_garbage.load(Ordering::Relaxed)
@@ -185,7 +186,7 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
 }
 
 /// Whether all who decide the layout can admit members.
-fn look_at_control(cluster: &Cluster, layout: &Layout) -> Result<(), String> {
+pub(super) fn look_at_control(cluster: &Cluster, layout: &Layout) -> Result<(), String> {
     let (control, _) = layout.control_ids();
     for machine in &cluster.machines {
         let machine = machine.lock();
@@ -209,6 +210,9 @@ fn services(
     for machine in &cluster.machines {
         let machine = machine.lock();
         let name = short(machine.id);
+        if let Some(why) = machine.refusal.get() {
+            return Err(format!("{name} has exited: {why}"));
+        }
         let running = machine.running.as_ref().filter(|_| machine.is_up());
         let running = running.ok_or_else(|| format!("{name} does not run"))?;
         let known = running.process.layouts.current();

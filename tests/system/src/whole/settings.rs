@@ -40,6 +40,8 @@ const VERSIONS: u64 = 0x7665_7273;
 const FAR_CLOCKS: u64 = 0x63_6c6f_636b;
 /// For the draw about damage to small files.
 const FLIPS: u64 = 0x666c_6970;
+/// For the draws about new addresses and lost system disks.
+const RELOCATIONS: u64 = 0x6d6f_7665;
 /// For the draws about faults that strain the engine.
 const STRAINS: u64 = 0x73_7472_6169;
 /// For the draw of whether background work yields.
@@ -215,6 +217,9 @@ impl Settings {
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
         draw_levels(&mut settings, seed, bias);
         settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
+        if !bias.is_narrowed() {
+            settings.draw_relocations(seed);
+        }
         let may_add = !settings.features.is_empty() && bias.faults.is_empty();
         health::draw_staged(&mut settings, seed, may_add);
         if !settings.features.is_empty() {
@@ -281,6 +286,20 @@ impl Settings {
         }
         if self.lasts > Duration::from_secs(8) {
             (self.lasts, self.calm_ms) = (self.lasts / 2, self.calm_ms / 2);
+        }
+    }
+
+    /// Not beside faults that destroy data: only intact disks vouch for a node. A join also needs a quorum without that node.
+    fn draw_relocations(&mut self, seed: u64) {
+        let rules_out = |it: &Fault| it.destroys() || *it == Fault::Resized;
+        if self.nodes < 3 || self.faults.is_empty() || self.faults.iter().any(rules_out) {
+            return;
+        }
+        let mut random = Random::new(mix(seed ^ RELOCATIONS));
+        for fault in [Fault::Moved, Fault::AllMoved, Fault::Reinstalled] {
+            if random.chance(300) {
+                self.faults.extend([fault; 3]);
+            }
         }
     }
 

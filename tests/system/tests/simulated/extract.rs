@@ -28,7 +28,7 @@ fn content(name: &str, len: usize) -> Bytes {
 }
 
 /// Writes 15 versions: inline and in chunks, encrypted, in parts, and linked to a deleted source.
-async fn fill(cluster: &Cluster) -> Copier {
+pub(crate) async fn fill(cluster: &Cluster) -> Copier {
     for gateway in &cluster.gateways.0 {
         let mut gateway = gateway.lock();
         gateway.crash();
@@ -82,7 +82,7 @@ async fn fill(cluster: &Cluster) -> Copier {
     client
 }
 
-async fn served(client: &Copier) -> Bodies {
+pub(crate) async fn served(client: &Copier) -> Bodies {
     let buckets = vec!["plain".to_owned(), "versioned".to_owned()];
     Inventory::new(&client.clients, buckets)
         .read_all()

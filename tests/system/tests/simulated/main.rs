@@ -19,6 +19,7 @@ mod model;
 mod older_versions;
 mod policies;
 mod rebuilds;
+mod relocation;
 mod replication;
 mod requests;
 mod rewrites;
