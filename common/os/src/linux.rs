@@ -5,6 +5,7 @@ use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
@@ -21,6 +22,27 @@ pub fn read_cached_at(file: &File, offset: u64, into: &mut [u8]) -> bool {
     let len = into.len();
     let mut parts = [IoSliceMut::new(into)];
     rustix::io::preadv2(file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
+}
+
+/// Starts to read a range into the page cache.
+pub fn prefetch(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    // The kernel cuts each call down to the device's largest request.
+    const STEP_BYTES: u32 = 512 << 10;
+    for done in (0..len).step_by(STEP_BYTES as usize) {
+        let step = NonZeroU64::new((len - done).min(STEP_BYTES.into()));
+        rustix::fs::fadvise(file, offset + done, step, rustix::fs::Advice::WillNeed)?;
+    }
+    Ok(())
+}
+
+/// Whether sysfs, at `devices`, says that a device or its parent seeks. ZFS, Btrfs and network file systems name no device.
+#[allow(clippy::disallowed_methods, reason = "only real disks ask")]
+pub fn is_rotational(devices: &Path, device: u64) -> bool {
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    ["queue", "../queue"].iter().any(|queue| {
+        let flag = devices.join(format!("{major}:{minor}/{queue}/rotational"));
+        std::fs::read_to_string(flag).is_ok_and(|text| text.trim() == "1")
+    })
 }
 
 /// Opens a file for aligned writes that bypass the page cache.

@@ -16,6 +16,16 @@ pub fn read_cached_at(_file: &File, _offset: u64, _into: &mut [u8]) -> bool {
     false
 }
 
+/// Always fails: each read waits for its own bytes.
+pub fn prefetch(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Err(Unsupported.into())
+}
+
+/// Always `false`: the kind of device is unknown.
+pub fn is_rotational(_devices: &Path, _device: u64) -> bool {
+    false
+}
+
 /// Always fails: all writes go through the page cache.
 pub fn open_direct(_path: &Path) -> io::Result<File> {
     Err(Unsupported.into())

@@ -17,6 +17,8 @@ macro_rules! contract {
             preallocate(file, 8192).unwrap();
             file.write_all_at(b"ringfort", 4096).unwrap();
             sync_file_system(file).unwrap();
+            drop(prefetch(file, 4096, 1 << 20));
+            assert!(!is_rotational(named.path(), 0));
             drop(open_direct(named.path()));
             assert_eq!(file.metadata().unwrap().len(), 8192);
 
@@ -43,3 +45,21 @@ macro_rules! contract {
 #[cfg(target_os = "linux")]
 contract!(linux, (Ok(4), "fort"));
 contract!(portable, (Err(ErrorKind::Unsupported), ""));
+
+#[cfg(target_os = "linux")]
+#[allow(clippy::disallowed_methods, reason = "it builds a sysfs")]
+#[test]
+fn a_partition_is_of_its_devices_kind() {
+    let devices = tempfile::tempdir().unwrap();
+    let at = |name: &str| devices.path().join(name);
+    for folder in ["8:0/queue", "8:0/sda1", "259:0/queue"] {
+        std::fs::create_dir_all(at(folder)).unwrap();
+    }
+    std::fs::write(at("8:0/queue/rotational"), "1\n").unwrap();
+    std::fs::write(at("259:0/queue/rotational"), "0\n").unwrap();
+    std::os::unix::fs::symlink(at("8:0/sda1"), at("8:1")).unwrap();
+    let kinds = [(8, 0), (8, 1), (259, 0), (0, 40)].map(|(major, minor)| {
+        crate::is_rotational(devices.path(), rustix::fs::makedev(major, minor))
+    });
+    assert_eq!(kinds, [true, true, false, false]);
+}

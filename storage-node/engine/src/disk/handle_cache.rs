@@ -131,6 +131,12 @@ impl DiskFile for CachedFile {
         self.file().ok()?.load_range(offset, len)
     }
 
+    fn prefetch(&self, offset: u64, len: u64) {
+        if let Ok(file) = self.file() {
+            file.prefetch(offset, len);
+        }
+    }
+
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
         // Both opening the file and taking the lock could mean waiting for the disk.
         let open = self.slot.try_lock().and_then(|mut slot| {

@@ -7,6 +7,7 @@ use ringfort_wire::file_range::FileRange;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::time::Duration;
 
 mod direct;
 pub(crate) mod handle_cache;
@@ -67,6 +68,16 @@ pub trait Disk: Send + Sync + Debug {
     /// # Errors
     /// Any system error.
     fn total_bytes(&self) -> io::Result<u64>;
+
+    /// Whether the device says that it seeks. Only a hint: many virtual disks say so too. Does not block.
+    fn is_rotational(&self) -> bool {
+        false
+    }
+
+    /// How long a simulated disk's calls would have taken so far. A simulation's clock stands still during a call.
+    fn simulated_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// One open file.
@@ -88,6 +99,9 @@ pub trait DiskFile: Send + Sync + Debug {
     fn load_range(&self, _offset: u64, _len: usize) -> Option<FileRange> {
         None
     }
+
+    /// Queues the reads for a whole range at once, and does not wait for them. Errors are left to [`Self::read_exact_at`].
+    fn prefetch(&self, _offset: u64, _len: u64) {}
 
     /// Writes all parts in order, starting at `offset`. The file grows as needed.
     ///

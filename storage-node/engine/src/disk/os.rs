@@ -55,6 +55,7 @@ pub fn raise_files_max() {
 pub struct OsDisk {
     folder: PathBuf,
     directory: File,
+    is_rotational: bool,
     // Held for its lock only.
     _lock: File,
 }
@@ -94,8 +95,13 @@ impl OsDisk {
                 error.into()
             }
         })?;
+        let directory = File::open(folder)?;
         Ok(Self {
-            directory: File::open(folder)?,
+            is_rotational: ringfort_os::is_rotational(
+                Path::new("/sys/dev/block"),
+                directory.metadata()?.dev(),
+            ),
+            directory,
             folder: folder.to_path_buf(),
             _lock: lock,
         })
@@ -182,6 +188,10 @@ impl Disk for OsDisk {
         let facts = fstatvfs(&self.directory)?;
         Ok(facts.f_blocks.saturating_mul(facts.f_frsize))
     }
+
+    fn is_rotational(&self) -> bool {
+        self.is_rotational
+    }
 }
 
 pub(super) fn list_files(folder: &Path) -> io::Result<Vec<String>> {
@@ -245,6 +255,11 @@ impl DiskFile for OsFile {
 
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
         FileRange::load(&self.file, offset, len)
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        // The read that follows reports any error.
+        drop(ringfort_os::prefetch(&self.file, offset, len));
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {

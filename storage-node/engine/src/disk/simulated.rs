@@ -15,6 +15,7 @@
 //!
 //! The same seed and the same calls give the same disk. Only synced bytes survive, whatever the page cache showed.
 
+mod arm;
 mod calls;
 
 use parking_lot::Mutex;
@@ -136,6 +137,7 @@ struct SimulatedState {
     reads_to_fail: u64,
     /// Reads so far.
     reads: u64,
+    arm: arm::Arm,
     capacity: Option<u64>,
     /// The number of open handles in this process, and the limit.
     files_open: usize,

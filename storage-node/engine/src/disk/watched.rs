@@ -5,6 +5,7 @@ use super::{Disk, DiskFile};
 use ringfort_wire::file_range::FileRange;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct WatchedDisk {
@@ -68,6 +69,14 @@ impl Disk for WatchedDisk {
     fn total_bytes(&self) -> io::Result<u64> {
         self.watch(|| self.disk.total_bytes())
     }
+
+    fn is_rotational(&self) -> bool {
+        self.disk.is_rotational()
+    }
+
+    fn simulated_time(&self) -> Duration {
+        self.disk.simulated_time()
+    }
 }
 
 impl WatchedFile {
@@ -91,6 +100,11 @@ impl DiskFile for WatchedFile {
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
         let load = || self.file.load_range(offset, len);
         self.watchdog.watch(IoKind::Read, load)
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        let prefetch = || self.file.prefetch(offset, len);
+        self.watchdog.watch(IoKind::Read, prefetch);
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {

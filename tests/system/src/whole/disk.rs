@@ -51,8 +51,10 @@ impl MachineDisk {
         })
     }
 
-    /// Syncs take up to so long from now on; `None`: as on a good disk.
+    /// Syncs take up to so long from now on, and reads pay for their seeks; `None`: as on a good disk.
     pub fn set_sync_max_ms(&self, most_ms: Option<u64>) {
+        let seek_time = most_ms.map_or(Duration::ZERO, |_| SEEK_TIME);
+        self.platter.set_seek_time(seek_time);
         let most_ms = most_ms.unwrap_or(QUICK_MS);
         self.sync_max_ms.store(most_ms, Ordering::Relaxed);
     }
@@ -69,6 +71,7 @@ impl MachineDisk {
 }
 
 const QUICK_MS: u64 = 3;
+const SEEK_TIME: Duration = Duration::from_millis(8);
 
 /// Gives an engine its turns for as long as its process lives.
 pub async fn drive(engine: Engine, disk: MachineDisk, life: Life, random: Arc<Mutex<Random>>) {
@@ -169,6 +172,14 @@ impl Disk for Watched {
     fn total_bytes(&self) -> io::Result<u64> {
         self.disk.platter.total_bytes()
     }
+
+    fn is_rotational(&self) -> bool {
+        self.disk.platter.is_rotational()
+    }
+
+    fn simulated_time(&self) -> Duration {
+        self.disk.platter.simulated_time()
+    }
 }
 
 #[derive(Debug)]
@@ -181,6 +192,10 @@ struct WatchedFile {
 impl DiskFile for WatchedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         self.file.read_exact_at(offset, into)
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {

@@ -6,6 +6,7 @@ use super::{
 use crate::disk::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::time::Duration;
 
 fn io_error() -> io::Error {
     const EIO: i32 = 5;
@@ -118,6 +119,14 @@ impl Disk for SimulatedDisk {
     fn total_bytes(&self) -> io::Result<u64> {
         Ok(self.world.lock().capacity.unwrap_or(u64::MAX / 2))
     }
+
+    fn is_rotational(&self) -> bool {
+        !self.world.lock().arm.seek_time.is_zero()
+    }
+
+    fn simulated_time(&self) -> Duration {
+        self.world.lock().arm.busy
+    }
 }
 
 /// A file handle. The file exists as long as it has a handle or a name.
@@ -165,6 +174,7 @@ impl DiskFile for SimulatedFile {
                 return Err(io_error());
             }
             let wanted = offset..offset + into.len() as u64;
+            world.arm.read(inode, &wanted);
             if let Some(bad) = world.failing_reads.get(&self.name)
                 && bad.start < wanted.end
                 && wanted.start < bad.end
@@ -180,6 +190,11 @@ impl DiskFile for SimulatedFile {
             into.copy_from_slice(bytes);
             Ok(())
         })
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        let arm = &mut self.disk.world.lock().arm;
+        arm.prefetch(self.inode, offset..offset + len);
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
