@@ -25,6 +25,7 @@ pub mod quorum;
 pub mod rate;
 pub mod recover;
 pub mod register;
+pub mod restore;
 pub mod revocation;
 pub mod section;
 pub mod slots;

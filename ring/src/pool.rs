@@ -192,7 +192,7 @@ impl Layout {
 
     /// How many of a partition's `members` are needed to rebuild the others: a majority, or k. A coded partition that a recovery
     /// left with fewer needs all that are left.
-    pub(crate) fn sources_min(&self, partition: PartitionId, members: &[Member]) -> usize {
+    pub fn sources_min(&self, partition: PartitionId, members: &[Member]) -> usize {
         self.code_of(partition)
             .map_or(majority(members.len()), |code| {
                 let left = members.iter().filter(|member| !is_given_up(self, member));

@@ -17,6 +17,7 @@ use crate::id::{Epoch, Era, NodeId, PartitionId};
 use crate::layout::{DiskStanding, Layout, LayoutError, Member, Members, NodeStanding, Row};
 use crate::pool::PoolState;
 use crate::quorum::{Replica, Verdict, majority};
+use crate::restore::merges;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::ToString;
@@ -37,10 +38,11 @@ pub fn first_version(era: Era) -> u64 {
     }
 }
 
-/// Whether a row is unchanged since its era's recovery wrote it.
+/// Whether a row is unchanged since its era's recovery wrote it, and its members have not read the other disks.
 #[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
-    era > Era(0) && row.epoch == Epoch(first_version(era))
+    let is_merged = row.deciders().iter().any(|it| merges(it.joined));
+    era > Era(0) && row.epoch == Epoch(first_version(era)) && !is_merged
 }
 
 /// Whether a replica that has not voted yet may start without adopting anything. A move makes a member a decider only after it
@@ -56,7 +58,8 @@ pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
         member.joined == replica.joined
             && entry.is_some_and(|entry| entry.id == replica.disk && member.joined > entry.given_up)
     };
-    first > Epoch(0) && replica.joined <= first && row.deciders().iter().any(is_this)
+    let is_placed = first > Epoch(0) && replica.joined <= first;
+    is_placed && !merges(replica.joined) && row.deciders().iter().any(is_this)
 }
 
 /// The join epoch of a recovered row's members that start empty.
@@ -138,7 +141,7 @@ impl Loss {
         self.nodes.contains(&node)
     }
 
-    fn takes_disk(&self, layout: &Layout, disk: u16) -> bool {
+    pub(crate) fn takes_disk(&self, layout: &Layout, disk: u16) -> bool {
         let Some(entry) = layout.disks.get(usize::from(disk)) else {
             return true;
         };

@@ -3,12 +3,13 @@
 //! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::moment;
+use crate::commands::output::{moment, printable};
 use crate::failure::Failure;
 use clap::Args;
+use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::recovery::{
     GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
-    RecoveryRequest,
+    RecoveryRequest, RestoreReport,
 };
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
@@ -27,6 +28,15 @@ pub(crate) struct RecoverArgs {
     /// Replace a recovery that was started and can no longer be finished
     #[arg(long)]
     abandon: bool,
+    /// Merge the copies that `cluster restore` has prepared. Afterwards, list what was perhaps deleted
+    #[arg(long, conflicts_with = "history")]
+    restored: bool,
+    /// Let the restore raise the feature level, so that older releases can no longer read the store
+    #[arg(long, requires = "restored")]
+    raise_level: bool,
+    /// Make an unconfirmed access key or role usable again, by its name in that list (repeatable)
+    #[arg(long, value_name = "NAME", requires_all = ["restored", "confirm"], conflicts_with = "dry_run")]
+    keep: Vec<String>,
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -51,6 +61,9 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         give_up: args.give_up.clone(),
         control: args.control.clone(),
         abandon: args.abandon,
+        restored: args.restored,
+        raise_level: args.raise_level,
+        keep: args.keep.clone(),
         confirm: args.confirm.clone(),
     };
     if args.confirm.is_none() || args.dry_run {
@@ -82,7 +95,15 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         wanted.confirm = Some(plan.cluster_id);
     }
     let done = args.admin.call(PostRecovery { body: wanted }).await?;
-    args.admin.print(&done, print_done)?;
+    args.admin.print(&done, |done| match args.restored {
+        false => print_done(done),
+        true if args.keep.is_empty() => anstream::println!(
+            "era {}: {}\n`ringfort doctor` shows the merge, and the verification that follows it",
+            done.account.era,
+            done.account.what
+        ),
+        true => anstream::println!("usable again: {}", args.keep.join(", ")),
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -104,6 +125,9 @@ fn is_agreed(plan: &RecoveryPlan) -> Result<bool, Failure> {
 }
 
 fn print_plan(plan: &RecoveryPlan) {
+    if let Some(report) = &plan.restore {
+        return print_restore(plan, report);
+    }
     if plan.is_done {
         anstream::println!(
             "{} already given up: nothing is left to do",
@@ -114,6 +138,37 @@ fn print_plan(plan: &RecoveryPlan) {
     for line in warnings(plan) {
         anstream::println!("{line}");
     }
+}
+
+fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
+    let say = |line: String| anstream::println!("{}", printable(&line));
+    let (id, deleted) = (&plan.cluster_id, &report.perhaps_deleted);
+    if plan.is_done {
+        say(format!("Restored, but perhaps deleted: {}", deleted.len()));
+        deleted.iter().for_each(|name| say(format!("  {name}")));
+        if report.is_partial {
+            say("There may be more: a disk is silent or still merging, or only its node's log names them all.".into());
+        }
+        for name in report.unconfirmed.iter().map(|it| quoted(it)) {
+            say(format!(
+                "Perhaps deleted, and unusable until you run: ringfort unsafe-recover --restored --keep {name} --confirm {id}"
+            ));
+        }
+        return;
+    }
+    say(format!("Cluster {id} begins era {} from:", plan.era));
+    for (disk, at_ms) in &report.copies {
+        say(format!("  {disk}  last written {}", moment(*at_ms)));
+    }
+    say("Later writes are LOST, and later deletions and revocations are undone. The original nodes must stay stopped.".into());
+    if let count @ 1.. = report.incomplete {
+        say(format!(
+            "{count} partitions have too few full copies: older objects may be LOST too."
+        ));
+    }
+    (plan.given_up.iter()).for_each(|it| say(format!("Given up for good: {it}")));
+    (plan.codes_retired.iter()).for_each(|it| say(format!("The code of {it} is turned off.")));
+    (plan.obstacles.iter()).for_each(|it| say(format!("Problem: {it}")));
 }
 
 /// What an operator has to know first, line by line.

@@ -20,6 +20,7 @@ mod log;
 mod nodes;
 mod redundancy;
 mod replication;
+mod restore;
 mod roles;
 mod site;
 mod snapshots;
@@ -59,6 +60,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     clones::look,
     jobs::look,
     log::look,
+    restore::look,
 ];
 
 /// Who states claims.

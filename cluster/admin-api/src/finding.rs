@@ -40,7 +40,7 @@ pub enum CauseRule {
 
 /// The causes of [`CauseRule::Outage`], worst first.
 pub const OUTAGES: [&[FindingCode]; 4] = [QUORUM, NODE_AWAY, DISK_DEAD, &[DiskFull]];
-const QUORUM: &[FindingCode] = &[PartitionsWithoutQuorum];
+const QUORUM: &[FindingCode] = &[PartitionsWithoutQuorum, RestorePending, RestoreMerging];
 const NODE_DOWN: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance];
 const NODE_AWAY: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance, NodeMissed];
 const DISK_DEAD: &[FindingCode] = &[DiskClosed, DiskOut, ClassLost];
@@ -97,6 +97,12 @@ findings! {
     /// Some partitions have too few working replicas, so requests for their keys get 503.
     PartitionsWithoutQuorum = "partitions-without-quorum", Serving, [Named(&[ClassLost, DiskClosed])],
         "Start the nodes that are down. If they are lost for good, run `ringfort unsafe-recover --dry-run`.";
+    /// `cluster restore` has prepared copies, which do not serve yet.
+    RestorePending = "restore-pending", Serving, [], "Start all nodes, and run `ringfort unsafe-recover --restored`.";
+    /// The restored copies are being merged.
+    RestoreMerging = "restore-merging", Serving, [], "Keep all nodes running.";
+    /// A restore has brought back keys that a later copy lacked.
+    PerhapsDeleted = "perhaps-deleted", Serving, [], "List them with `ringfort unsafe-recover --restored`.";
     /// Too many disks of some partitions are full, so writes get 503.
     WritesRefused = "writes-refused", Serving, [Any(&[DiskFull])], "Delete objects, or add a disk or a node.";
 

@@ -5,6 +5,7 @@ use crate::endpoints;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
 
 endpoints! {
@@ -33,6 +34,15 @@ pub struct RecoveryRequest {
     /// Whether a recovery that was begun, and cannot come into effect any more, is given up for this one.
     #[serde(default)]
     pub abandon: bool,
+    /// Whether all disks are copies that `cluster restore` has prepared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restored: bool,
+    /// Whether the restore may raise the feature level.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raise_level: bool,
+    /// After a restore: the unconfirmed access keys and roles to make usable again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<String>,
     /// To carry it out: the cluster's id.
     #[serde(default)]
     pub confirm: Option<String>,
@@ -88,6 +98,24 @@ pub struct RecoveryPlan {
     pub resumes: bool,
     /// Whether all of it was done before.
     pub is_done: bool,
+    /// Only with `restored`.
+    #[serde(default)]
+    pub restore: Option<RestoreReport>,
+}
+
+/// What restored copies hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoreReport {
+    /// Before the restore: about when each `NODE/DISK` was last written, in milliseconds since 1970.
+    pub copies: BTreeMap<String, u64>,
+    /// The partitions with too few full copies, which may lack older writes too.
+    pub incomplete: u64,
+    /// Afterwards: what is back, but was perhaps deleted between the copies.
+    pub perhaps_deleted: BTreeSet<String>,
+    /// Whether that list may lack names: a disk is silent or still merging, or only its node's log has them all.
+    pub is_partial: bool,
+    /// The access keys and roles that do not work until they are named in `keep`.
+    pub unconfirmed: Vec<String>,
 }
 
 /// Partitions of which so many replicas are left.

@@ -54,6 +54,8 @@ pub enum Kind {
     Term = 7,
     /// The built-in encryption keys.
     Keyring = 9,
+    /// The mark of a restored disk.
+    Restored = 12,
 }
 
 /// A file could not be read or written.

@@ -12,6 +12,7 @@ pub mod change;
 pub mod checksummed;
 pub mod claims;
 pub mod conductor;
+pub mod disk_layout;
 pub mod entries;
 pub mod file;
 mod file_threads;

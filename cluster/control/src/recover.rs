@@ -5,6 +5,7 @@
 //! first layout is an ordinary change of the control register. If not, each remaining node accepts the layout first; when all
 //! have, it is chosen. Left out: what happens to each row (`ringfort_ring::recover`).
 
+mod copies;
 mod outlook;
 
 use crate::layout_store::LayoutStore;
@@ -40,6 +41,10 @@ pub struct RecoveryOptions {
     pub control: Vec<NodeId>,
     /// Whether to abandon an earlier recovery that can no longer take effect.
     pub abandons: bool,
+    /// Whether all disks are restored copies, which are to be merged.
+    pub is_restore: bool,
+    /// Whether a restore may raise the feature level.
+    pub raises_level: bool,
 }
 
 /// A preview of a recovery, before anything is done.
@@ -61,6 +66,8 @@ pub struct RecoveryForecast {
     pub is_done: bool,
     /// Whether it finishes a recovery that was started earlier.
     pub resumes: bool,
+    /// What the disks say of their restore.
+    pub copies: copies::Copies,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
 }
@@ -294,6 +301,7 @@ fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for fate in &outlook.recovery.fates {
         let kind = match fate {
+            _ if wanted.is_restore => "are merged from the restored copies",
             Fate::Untouched => "kept a majority",
             Fate::TurnedBack => "went back to their old members",
             Fate::Survivors(1) => "continue with one survivor",

@@ -1,7 +1,7 @@
-//! What a storage node may know of the catalog's records: the id of a bucket, and nothing else.
+//! What a storage node may know of the catalog's records: the id of a bucket, and which registers hold credentials.
 
 use crate::form::check_version;
-use crate::id::BucketId;
+use crate::id::{BucketId, ObjectKey, RowKey};
 use ringfort_ring::id::{Era, Generation};
 
 /// The prefix of the keys of bucket registers in the system bucket.
@@ -9,6 +9,19 @@ pub const BUCKET_PREFIX: &str = "bucket/";
 
 /// The prefix of the keys of feed registers. Each register begins like the record of its bucket.
 pub const FEED_PREFIX: &str = "feed/";
+
+/// The prefix under which a restore keeps the credentials that were perhaps deleted.
+pub const UNCONFIRMED_PREFIX: &str = "unconfirmed/";
+
+/// Where a restore sets a row aside, if it holds an access key, a role or a paired site's key.
+#[must_use]
+pub fn set_aside(row: &RowKey) -> Option<RowKey> {
+    let name = row.key.as_str();
+    let is_role = name.starts_with("identity/") && name.split('/').nth(2) == Some("role");
+    let is_credential = is_role || name.starts_with("key/") || name == "secret/site";
+    let key = ObjectKey::parse(format!("{UNCONFIRMED_PREFIX}{name}"))?;
+    (is_credential && row.bucket == BucketId::SYSTEM).then(|| RowKey::object(row.bucket, key))
+}
 
 /// How many generations a bucket's rules may go through in one era.
 pub const GENERATIONS_OF_AN_ERA: u64 = 1 << 20;

@@ -129,10 +129,10 @@ impl Catalog {
     /// # Errors
     /// If a register or a node could not be reached. The buckets before it are done.
     #[boxed]
-    pub async fn raise_generations(&self) -> Result<usize, CatalogError> {
+    pub async fn raise_generations(&self, is_restore: bool) -> Result<usize, CatalogError> {
         let mut count = 0;
         for register in self.registers.all_names(PREFIX).await? {
-            count += usize::from(self.overtake(&register).await?);
+            count += usize::from(self.overtake(&register, is_restore).await?);
         }
         Ok(count)
     }
@@ -143,7 +143,7 @@ impl Catalog {
         layout.map(|layout| layout.era).unwrap_or_default()
     }
 
-    async fn overtake(&self, register: &str) -> Result<bool, CatalogError> {
+    async fn overtake(&self, register: &str, is_restore: bool) -> Result<bool, CatalogError> {
         let Some(name) = bucket_name(register) else {
             return Ok(false);
         };
@@ -152,6 +152,10 @@ impl Catalog {
             let Some(record) = &found.record else {
                 return Ok(false);
             };
+            // A restore skips many eras, so this shows what is done. Every node tries it at each start.
+            if is_restore && record.generation >= first_generation(self.era()) {
+                return Ok(false);
+            }
             let mut next = overtaking(record, self.era());
             if self.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
                 next = next.with_recovery_hold(record.generation);

@@ -26,6 +26,7 @@ use ringfort_types::manifest::Extensions;
 use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 const SHARD_COUNT: u16 = 16;
 const CURSORS: &str = "cursor/";
@@ -158,6 +159,18 @@ impl FeedLog {
             era,
             ..self.clone()
         }
+    }
+
+    /// This era, and the earlier ones in which the feed has had batches. A restore skips many.
+    #[boxed]
+    pub async fn eras(&self) -> Result<BTreeSet<Era>, CatalogError> {
+        let mut names = Vec::new();
+        if self.era > Era(0) {
+            names = self.registers.folders("batch/").await?;
+            names.extend(self.registers.names_below(MARKS).await?);
+        }
+        let eras = names.iter().filter_map(|it| it.parse().ok().map(Era));
+        Ok(eras.filter(|it| *it < self.era).chain([self.era]).collect())
     }
 
     /// The number of the first batch that counts. What was read or written at a lower number proves nothing: a paused publisher

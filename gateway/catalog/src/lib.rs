@@ -61,6 +61,7 @@ mod subscriptions;
 pub mod testing;
 mod tier_ledger;
 mod token_key;
+mod unconfirmed;
 mod versioning;
 
 pub use buckets::{BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};

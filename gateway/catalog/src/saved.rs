@@ -170,6 +170,7 @@ impl Catalog {
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
         names.retain(|name| !name.starts_with(crate::snapshot_schedule::PREFIX));
+        names.retain(|name| !name.starts_with(ringfort_types::catalog::UNCONFIRMED_PREFIX));
         // A restored site must not speak for the one that was paired.
         names.retain(|name| name != crate::site_key::REGISTER);
         names.retain(|name| !name.starts_with(crate::clones::PREFIX));

@@ -14,7 +14,6 @@ use ringfort_jobs::{
     Backoff, Interrupted, ItemName, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step,
     UNDELIVERED,
 };
-use ringfort_ring::id::Era;
 use ringfort_types::event::KeyEvent;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -219,13 +218,11 @@ impl HeldSubscription<'_> {
                 let batch = next.batch + batches.len() as u64;
                 (self.deliver(batches).await?, LogPosition { batch, ..next })
             }
-            LogContents::Batches(_) if next.era < current.era() => (
-                Ok(()),
-                LogPosition {
-                    era: Era(next.era.0 + 1),
-                    batch: 0,
-                },
-            ),
+            LogContents::Batches(_) if next.era < current.era() => {
+                let later = current.eras().await?.into_iter().find(|it| *it > next.era);
+                let era = later.unwrap_or(current.era());
+                (Ok(()), LogPosition { era, batch: 0 })
+            }
             LogContents::Batches(_) => return Ok(Ok(false)),
         };
         Ok(answer.map(|()| self.progress.next = next).map(|()| true))

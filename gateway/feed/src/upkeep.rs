@@ -4,7 +4,7 @@ use crate::{Feeds, LEASE};
 use ringfort_catalog::{CatalogError, FeedOwner, FeedState};
 use ringfort_coordinator::ReadError;
 use ringfort_jobs::{Backoff, Interrupted, LeaseHolder, Schedule, SharedJob, Step};
-use ringfort_ring::id::{DiskId, Era};
+use ringfort_ring::id::DiskId;
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::ListOutboxesRequest;
 
@@ -114,9 +114,9 @@ impl Feeds {
         let retention_ms =
             u64::try_from(owner.bucket.feed.retention().as_millis()).unwrap_or(u64::MAX);
         let (current, mut due_ms) = (self.catalog().feed_log(log), None);
-        for era in 0..=current.era().0 {
+        for era in current.eras().await? {
             let next_ms = current
-                .in_era(Era(era))
+                .in_era(era)
                 .trim(retention_ms, self.now_ms(), holder)
                 .await?;
             let slack_ms = if next_ms > Some(self.now_ms()) {

@@ -1,18 +1,23 @@
 //! The node's side of `ringfort unsafe-recover`.
 
 use ringfort_admin_api::recovery::{
-    RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, SurvivorCount,
+    RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, RestoreReport,
+    SurvivorCount,
 };
 use ringfort_admin_server::Recover;
-use ringfort_catalog::Catalog;
+use ringfort_catalog::{Catalog, CatalogError};
+use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions};
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_ring::id::{NodeId, PartitionId};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
+use ringfort_ring::restore::is_restored;
+use ringfort_types::catalog::set_aside;
+use ringfort_types::id::BucketId;
 use ringfort_wire::blocking::wait_in_place;
-use ringfort_wire::message::RecoveryAccount;
+use ringfort_wire::message::{RecoveryAccount, RestoreMark};
 use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
 use std::collections::BTreeMap;
@@ -28,11 +33,17 @@ pub(crate) struct NodeRecovery {
 
 impl Recover for NodeRecovery {
     fn plan(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>> {
-        let recoverer = Arc::clone(&self.recoverer);
+        let (recoverer, catalog) = (Arc::clone(&self.recoverer), self.catalog.clone());
         Box::pin(async move {
             let resolved = resolve(&recoverer, &wanted)?;
             let outlook = recoverer.look(&resolved).await?;
-            Ok(plan_of(&outlook, &wanted))
+            let mut plan = plan_of(&outlook, &wanted);
+            if wanted.restored {
+                let report = restore_report(&outlook, &catalog).await;
+                plan.restore =
+                    Some(report.map_err(|it| format!("{it}: try again after the merge"))?);
+            }
+            Ok(plan)
         })
     }
 
@@ -41,8 +52,13 @@ impl Recover for NodeRecovery {
         let catalog = self.catalog.clone();
         Box::pin(async move {
             let resolved = resolve(&recoverer, &wanted)?;
+            for name in &wanted.keep {
+                catalog.confirm(name).await.map_err(|it| it.to_string())?;
+            }
             let done = recoverer.carry_out(&resolved).await?;
-            spawn_boxed(raise_generations(catalog));
+            if !wanted.restored {
+                spawn_boxed(raise_generations(catalog));
+            }
             let layout = recoverer
                 .layouts
                 .current()
@@ -76,7 +92,7 @@ async fn raise_generations(catalog: Catalog) {
     const AGAIN_AFTER: Duration = Duration::from_secs(2);
     const TRIES_MAX: u32 = 300;
     for _ in 0..TRIES_MAX {
-        match catalog.raise_generations().await {
+        match catalog.raise_generations(false).await {
             Ok(buckets) => {
                 tracing::info!(
                     buckets,
@@ -96,6 +112,60 @@ async fn raise_generations(catalog: Catalog) {
     );
 }
 
+/// The same in each era of a restored cluster, however long its merge takes.
+pub(crate) async fn raise_after_restores(catalog: Catalog, layouts: Arc<LayoutStore>) {
+    let (mut layouts, mut era) = (layouts.subscribe(), 0);
+    loop {
+        let layout = layouts.borrow_and_update().clone();
+        if let Some(layout) = layout.filter(|it| it.era.0 > era && is_restored(it)) {
+            era = layout.era.0;
+            while let Err(error) = catalog.raise_generations(true).await {
+                tracing::debug!(%error, "cannot raise the generations of all buckets yet");
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+        if layouts.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn restore_report(
+    outlook: &RecoveryForecast,
+    catalog: &Catalog,
+) -> Result<RestoreReport, CatalogError> {
+    let (base, copies) = (&outlook.base, &outlook.copies);
+    let mut report = RestoreReport::default();
+    let mut buckets = BTreeMap::from([(BucketId::SYSTEM, String::new())]);
+    if outlook.is_done {
+        report.unconfirmed = catalog.unconfirmed().await?;
+        for bucket in catalog.list_buckets().await? {
+            buckets.insert(bucket.reference.id, format!("s3://{}/", bucket.name));
+        }
+    }
+    for disk in &base.disks {
+        let Some((copy, node)) = copies.get(&disk.id).zip(base.node_of(disk.id)) else {
+            report.is_partial |= disk.standing == DiskStanding::In;
+            continue;
+        };
+        if copy.mark.is_pending {
+            (report.copies).insert(format!("{}/{}", node.name, disk.id), copy.horizon.ms());
+        }
+        report.is_partial |=
+            copy.is_merging || copy.mark.perhaps_deleted.len() >= RestoreMark::LISTED_MAX;
+        let rows = (copy.mark.perhaps_deleted.iter()).filter(|it| set_aside(it).is_none());
+        let names = rows.filter_map(|it| Some(buckets.get(&it.bucket)?.clone() + it.key.as_str()));
+        report.perhaps_deleted.extend(names);
+    }
+    for (id, row) in (0..).map(PartitionId).zip(&base.rows) {
+        let full = copies.values().filter(|it| it.mark.rows.contains_key(&id));
+        let is_short =
+            base.row(id).is_some() && full.count() < base.sources_min(id, row.deciders());
+        report.incomplete += u64::from(is_short && !outlook.is_done);
+    }
+    Ok(report)
+}
+
 fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<RecoveryOptions, String> {
     let layout = recoverer
         .layouts
@@ -107,6 +177,8 @@ fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<RecoveryOp
         disks: disks.into_iter().collect(),
         control,
         abandons: wanted.abandon,
+        is_restore: wanted.restored,
+        raises_level: wanted.raise_level,
     })
 }
 
@@ -191,6 +263,7 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
         obstacles: outlook.obstacles.clone(),
         resumes: outlook.resumes,
         is_done: outlook.is_done,
+        restore: None,
     }
 }
 

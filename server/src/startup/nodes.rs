@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::folder::admin_token;
 use crate::listen::ReservedListener;
 use crate::member::join_tokens::{claim_token, is_claimed, join_tokens};
-use crate::member::recovery::NodeRecovery;
+use crate::member::recovery::{NodeRecovery, raise_after_restores};
 use crate::member::{self, Connections};
 use crate::settings::storage::StorageSettings;
 use ringfort_catalog::Catalog;
@@ -69,6 +69,7 @@ pub(crate) async fn start(
     let mut parts = Parts::new(plan, Arc::clone(assembly.coordinator()), access);
     let catalog = parts.gateway.catalog().clone();
 
+    spawn_boxed(raise_after_restores(catalog.clone(), Arc::clone(layouts)));
     let mut jobs = Vec::new();
     let mut service = None;
     for open in open {

@@ -188,7 +188,8 @@ async fn reset_old_copy(
 /// Refuses to use an old copy whose partitions the other disks cannot rebuild.
 fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
-                       its partitions to restore them: bring back its newer copy, or the other disks";
+                       its partitions to restore them: bring back its newer copy, or the other disks. If you \
+                       restored a backup, stop every node and run `ringfort cluster restore` on each";
     if disk.is_over().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());

@@ -139,8 +139,10 @@ fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState)
              --data folders.",
             status.control.members.join(", ")
         ),
+        DiskFault::Restored | DiskFault::Merging => return None,
         DiskFault::OldCopy => {
-            "Keep the disk. Bring back its newer copy, or the other disks.".to_owned()
+            "Keep the disk. If you restored a backup, stop every node, run `ringfort cluster restore` on each, and start them. A \
+             cluster then needs `ringfort unsafe-recover --restored`. Otherwise bring back its newer copy, or the other disks.".to_owned()
         }
         DiskFault::Superseded => format!(
             "Stop the other machine that runs as {node}, then restart this one. Keep both disks until then."

@@ -1,5 +1,6 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
+use super::copies::{Copies, unready};
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, name};
 use crate::recovery::AcceptedRecovery;
 use futures_util::future::BoxFuture;
@@ -8,6 +9,7 @@ use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{Deciders, Fate, Loss, recover, suggest_control};
+use ringfort_ring::restore::{LEVEL, earliest_era, is_restored, restore};
 use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
@@ -17,6 +19,8 @@ use std::sync::Arc;
 
 /// How many times to look for a newer layout.
 const LOOKS_MAX: usize = 5;
+
+const NOT_RESTORED: &str = "no restore is waiting: run `ringfort cluster restore` on every stopped node first, or leave out --restored";
 
 type Survey = BTreeMap<NodeId, SurveyRecoveryReply>;
 type Standings = BTreeMap<NodeId, ControlStandingReply>;
@@ -66,6 +70,22 @@ impl Recoverer {
                 )
             }));
         }
+        let copies = match wanted.is_restore || standings.values().any(|it| it.is_lost) {
+            true => self.copies(&base, &left).await,
+            false => Copies::new(),
+        };
+        let is_pending = !is_by_control && copies.values().any(|it| it.mark.is_pending);
+        if wanted.is_restore && !is_by_control {
+            obstacles.extend(unready(&base, &loss, &copies));
+            if base.level < LEVEL && !wanted.raises_level {
+                obstacles.push(format!(
+                    "a restore needs feature level {LEVEL}, which older releases cannot read: agree with `ringfort \
+                     unsafe-recover --restored --raise-level`"
+                ));
+            }
+        } else if is_pending {
+            obstacles.push("some disks are restored copies: add --restored".to_owned());
+        }
         let resumed = begun
             .iter()
             .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
@@ -86,6 +106,12 @@ impl Recoverer {
         let newest = begun.iter().map(|taken| taken.layout.era);
         let newest = newest.chain(accepted).max();
         let era = Era(newest.unwrap_or_default().max(base.era).0.saturating_add(1));
+        let earliest = earliest_era(self.environment.now_ms());
+        let era = if wanted.is_restore {
+            era.max(earliest)
+        } else {
+            era
+        };
         let control = match wanted.control.is_empty() {
             _ if is_by_control => None,
             true if has_control => None,
@@ -99,13 +125,22 @@ impl Recoverer {
             );
         }
         let era = resumed.map_or(era, |taken| taken.layout.era);
+        let compute = if wanted.is_restore { restore } else { recover };
         let mut recovery =
-            recover(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
+            compute(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
+        let revoked = copies.values().flat_map(|it| &it.mark.revoked);
+        (recovery.layout.revoked).extend(revoked.filter(|it| base.node(**it).is_none()));
         // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
         let mut fates = (0..).zip(&recovery.fates);
         let mends_class =
             fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
-        if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() && !mends_class {
+        let is_idle = wanted.nodes.is_empty() && wanted.disks.is_empty() && !mends_class;
+        if is_by_control && wanted.is_restore {
+            recovery.fates.clear();
+            if !is_restored(&base) || !is_done(&base, wanted, &recovery) {
+                return Err(NOT_RESTORED.to_owned());
+            }
+        } else if is_by_control && is_idle {
             return Err(
                 "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for \
                  good with --give-up"
@@ -121,6 +156,7 @@ impl Recoverer {
             is_by_control,
             resumes: resumed.is_some(),
             made_from,
+            copies,
             base,
             loss,
             recovery,
@@ -268,7 +304,9 @@ fn is_of(base: &Layout, taken: &Layout, wanted: &RecoveryOptions) -> bool {
     let control: BTreeSet<NodeId> = taken.control_ids().0.into_iter().collect();
     let is_same_control =
         wanted.control.is_empty() || control == wanted.control.iter().copied().collect();
-    nodes && disks && is_same_control
+    let mut members = taken.rows.iter().flat_map(|row| row.deciders());
+    let is_restore = members.any(|it| it.joined.0 + 2 == taken.version);
+    nodes && disks && is_same_control && is_restore == wanted.is_restore
 }
 
 /// Why a started recovery blocks another. It is certainly over only if a node that it needs has not accepted it and is about to

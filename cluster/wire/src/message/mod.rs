@@ -252,6 +252,8 @@ requests! {
     55 TakeRecovery(TakeRecoveryRequest) -> TakeRecoveryReply;
     /// Store the report of a recovery.
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;
+    /// What a restored disk held.
+    160 SurveyCopy(SurveyCopyRequest) -> SurveyCopyReply;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
     /// Hand over the built-in encryption keys. Requires feature level 3.

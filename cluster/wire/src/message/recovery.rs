@@ -2,9 +2,13 @@
 //!
 //! A recovery is *taken* by a node when it has durably promised to take part in no other of that era.
 
-use ringfort_ring::id::{DiskId, Era, NodeId};
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
+use ringfort_ring::restore::PastRow;
+use ringfort_types::id::RowKey;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Report what this node knows before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +73,48 @@ pub struct RecoveryAccount {
 /// The answer to a NoteRecovery: the report is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteRecoveryReply {}
+
+/// What did this disk hold when it was copied?
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurveyCopyRequest {
+    /// The disk.
+    pub disk: DiskId,
+    /// The partitions, in order.
+    pub partitions: Vec<PartitionId>,
+}
+
+/// The answer to a SurveyCopy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurveyCopyReply {
+    /// Its mark, with the rows that were asked for.
+    pub mark: RestoreMark,
+    /// Its horizon at this start: about the time of its last write.
+    pub horizon: Timestamp,
+    /// When it last joined each partition.
+    pub joined: Vec<Epoch>,
+    /// Whether it has partitions left to merge.
+    pub is_merging: bool,
+}
+
+/// What a disk remembers of its last restore. It is also stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreMark {
+    /// Whether it has applied no layout since.
+    pub is_pending: bool,
+    /// The revocations that the copy knew.
+    pub revoked: BTreeSet<NodeId>,
+    /// Where it was a full member.
+    pub rows: BTreeMap<PartitionId, PastRow>,
+    /// The keys that its merge found perhaps deleted.
+    pub perhaps_deleted: BTreeSet<RowKey>,
+}
+
+impl RestoreMark {
+    /// From this many keys on, only the log names further ones.
+    pub const LISTED_MAX: usize = 2_000;
+    /// The line in the status of a disk that has listed any since it started.
+    pub const HAS_LIST: &str = "the restore found keys that were perhaps deleted";
+}
 
 /// Hand over the certificate authority and what it needs to admit members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

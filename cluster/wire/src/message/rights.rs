@@ -74,6 +74,7 @@ impl Request {
             | Self::ClaimDisks(_)
             | Self::SeenHorizons(_)
             | Self::SurveyRecovery(_)
+            | Self::SurveyCopy(_)
             | Self::TakeRecovery(_)
             | Self::NoteRecovery(_) => false,
         }

@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 66] = [
+const KINDS: [(u16, &str); 67] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -371,6 +371,7 @@ const KINDS: [(u16, &str); 66] = [
     (54, "SurveyRecovery"),
     (55, "TakeRecovery"),
     (56, "NoteRecovery"),
+    (160, "SurveyCopy"),
     (57, "FetchAuthority"),
     (90, "FetchKeys"),
     (91, "StoreKeys"),

@@ -373,7 +373,11 @@ impl Node {
                         report::error(error);
                     }
                 }
-                joined = joiner.join(disk, &layout).await;
+                let is_merged = joiner.merge(disk, &layout).await;
+                joined = match joiner.join(disk, &layout).await {
+                    BatchOutcome::Idle if !is_merged => BatchOutcome::Stuck,
+                    outcome => outcome,
+                };
                 let is_quiet = joined == BatchOutcome::Idle && !leaver.is_waiting();
                 quiet = is_quiet.then_some((basis, late));
             }

@@ -68,7 +68,10 @@ impl Leaver {
         let mut due = Vec::new();
         for (partition, facts) in left {
             if now >= *self.due.entry(partition).or_insert(now + grace) {
-                due.push((partition, facts));
+                match joiner.awaits_merge(layout, partition).await {
+                    true => _ = self.due.insert(partition, now + self.grace),
+                    false => due.push((partition, facts)),
+                }
             }
         }
         if due.is_empty() {

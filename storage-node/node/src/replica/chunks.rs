@@ -111,9 +111,11 @@ impl DiskReplica {
         read: impl FnOnce(Range<u32>) -> F,
     ) -> Result<(FetchChunkReply, Option<T>), NodeError> {
         self.inner.members.settled(request.partition).await?;
-        let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
-        if let Err(refusal) = check_epoch(&guard, request.epoch) {
-            return Ok((FetchChunkReply::Refused(refusal), None));
+        if request.to.joined != ringfort_ring::restore::ANY_EPOCH {
+            let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
+            if let Err(refusal) = check_epoch(&guard, request.epoch) {
+                return Ok((FetchChunkReply::Refused(refusal), None));
+            }
         }
         let end = request
             .from

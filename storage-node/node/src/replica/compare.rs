@@ -6,6 +6,7 @@ use super::{DiskReplica, node_error};
 use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::Leaves;
+use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ChangeCountsReply, DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply,
@@ -61,12 +62,15 @@ impl DiskReplica {
         Ok(DigestsReply { digests })
     }
 
-    /// The epoch in which this disk votes in a partition as that replica.
+    /// The epoch in which this disk votes in a partition as that replica. A merge reads without naming one.
     pub(super) fn votes_as(
         &self,
         to: ringfort_ring::quorum::Replica,
         partition: PartitionId,
     ) -> Option<ringfort_ring::id::Epoch> {
+        if to.joined == ANY_EPOCH {
+            return Some(ANY_EPOCH);
+        }
         let epoch = self.inner.members.epoch_of(to, partition).ok()?;
         let is_lost = self.inner.engine.partition(partition).is_lost();
         (!is_lost).then_some(epoch)

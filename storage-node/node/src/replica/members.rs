@@ -14,9 +14,11 @@ use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::may_begin_alone;
+use ringfort_ring::restore::merges;
 use ringfort_types::id::ChunkId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::SyncStatusReply;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -27,6 +29,8 @@ const OPENS_WITHIN: Duration = Duration::from_secs(2);
 pub(super) struct Members {
     memberships: RwLock<PartitionMap<Membership>>,
     chunk_placement: RwLock<Option<ChunkPlacement>>,
+    /// The memberships that a restore has made, and that do not vote yet. Locked after `memberships`.
+    pub(super) unmerged: RwLock<BTreeMap<PartitionId, Replica>>,
     /// Notified when closed memberships open.
     opened: Notify,
     /// Layouts are applied one at a time.
@@ -151,6 +155,9 @@ impl Members {
                     membership.standing = Standing::Votes;
                 }
             }
+            let new = next.iter().filter(|(_, it)| it.standing == Standing::New);
+            let new = new.map(|(partition, it)| (*partition, it.replica));
+            *self.unmerged.write() = new.filter(|(_, it)| merges(it.joined)).collect();
             *memberships = next;
         }
         self.adopted.send_modify(|count| *count += 1);
@@ -201,6 +208,7 @@ impl Members {
         match membership {
             Some(membership) if membership.standing == Standing::New => {
                 membership.standing = Standing::Votes;
+                self.unmerged.write().remove(&partition);
                 true
             }
             Some(membership) => membership.standing == Standing::Votes,

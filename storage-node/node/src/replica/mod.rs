@@ -26,6 +26,7 @@ mod pieces;
 mod pool_slot;
 mod rebuild_queue;
 mod register;
+mod restored;
 mod slots;
 pub(crate) mod start;
 #[cfg(test)]
@@ -49,7 +50,7 @@ use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::message::{DiskClaim, DiskFault, DiskStatus, SyncStatusReply};
+use ringfort_wire::message::{DiskClaim, DiskFault, DiskStatus, RestoreMark, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};
 use std::sync::Arc;
@@ -100,6 +101,11 @@ impl DiskReplica {
             tracing::error!(disk = %engine.disk_id(), "half of the disk's anchor was damaged; the other half replaces it");
             cover_bad_slot(&engine, environment.now_ms(), max_skew_ms)?;
         }
+        // The copy of the layout may be older or newer than the log.
+        start.mark.lock().rows.retain(|partition, past| {
+            let facts = engine.partition(*partition);
+            !start.was_restored || (facts.epoch, facts.joined) == (past.epoch, past.joined)
+        });
         let missing = MissingChunks::default();
         for id in &recovery.lost_chunks {
             missing.note_lost(*id);
@@ -160,7 +166,7 @@ impl DiskReplica {
                 .refuse(DiskFault::Superseded, why.to_owned());
             return Ok(());
         }
-        self.inner.members.adopt(&self.inner.engine, layout).await
+        self.adopt_and_store(layout).await
     }
 
     /// This start of the disk.
@@ -176,11 +182,14 @@ impl DiskReplica {
     /// Why this disk is out of service; `None` if it is serving, or will be.
     pub(crate) fn is_over(&self) -> Option<String> {
         let (fault, why) = self.fault()?;
-        (fault != DiskFault::Unconfirmed).then_some(why)
+        use DiskFault::{Merging, Restored, Unconfirmed};
+        (![Unconfirmed, Restored, Merging].contains(&fault)).then_some(why)
     }
 
     /// Why this disk takes no writes now.
     pub(crate) fn fault(&self) -> Option<(DiskFault, String)> {
+        const RESTORED: &str = "this restored copy waits for `ringfort unsafe-recover --restored`";
+        const MERGING: &str = "merging the restored copies";
         const ASKING: &str =
             "waiting for the control set to confirm that this is the newest copy of the disk";
         let (engine, standing) = (&self.inner.engine, self.inner.start.standing());
@@ -188,6 +197,10 @@ impl DiskReplica {
             (StartStanding::Refused(fault, why), ..) => Some((fault, why)),
             (_, Some(why), _) => Some((DiskFault::Failed, why)),
             (.., Some(why)) => Some((DiskFault::Unresponsive, why)),
+            _ if self.start().mark.lock().is_pending => {
+                Some((DiskFault::Restored, RESTORED.into()))
+            }
+            _ if !self.unmerged().is_empty() => Some((DiskFault::Merging, MERGING.into())),
             (StartStanding::Asking, ..) => Some((DiskFault::Unconfirmed, ASKING.to_owned())),
             (StartStanding::Taken, ..) => None,
         }
@@ -271,7 +284,9 @@ impl DiskReplica {
 
     /// Whether this disk is a member of any partition and accepts writes.
     pub(crate) fn is_serving(&self) -> bool {
-        self.inner.members.is_member() && self.inner.engine.takes_writes()
+        self.inner.members.is_member()
+            && self.inner.engine.takes_writes()
+            && self.unmerged().is_empty()
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), EngineError> {
@@ -329,6 +344,9 @@ impl DiskReplica {
                 "this was an old copy of the disk: its partitions are being copied again"
                     .to_owned(),
             );
+        }
+        if self.start().was_restored && !self.start().mark.lock().perhaps_deleted.is_empty() {
+            words.push(RestoreMark::HAS_LIST.to_owned());
         }
         if let Some(why) = &report.index_rebuilt {
             words.push(format!("the index was rebuilt: {why}"));

@@ -9,10 +9,10 @@
 //! A crash between the two leaves the id among the unfinished ones, so the next start includes it and is confirmed.
 
 use parking_lot::Mutex;
-use ringfort_control::checksummed;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
+use ringfort_control::{checksummed, disk_layout};
 use ringfort_ring::id::{BootId, Era};
-use ringfort_wire::message::DiskFault;
+use ringfort_wire::message::{DiskFault, RestoreMark};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +33,9 @@ pub(crate) struct Start {
     /// The era and version of the layout that confirmed this start; older layouts say nothing about it.
     taken_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
+    pub(crate) mark: Mutex<RestoreMark>,
+    /// Whether this is the first start of a restored copy.
+    pub(crate) was_restored: bool,
 }
 
 /// The status of a start.
@@ -77,7 +80,11 @@ impl Start {
         let known = known.collect();
         noted.unfinished.push(own);
         write(&path, &noted)?;
+        file::create_folder(&folder.join(disk_layout::FOLDER))?;
+        let mark = disk_layout::read_mark(folder)?;
         Ok(Self {
+            was_restored: mark.is_pending,
+            mark: Mutex::new(mark),
             path,
             own,
             known,
@@ -92,12 +99,18 @@ impl Start {
     pub(crate) fn taken_for_test() -> Self {
         Self {
             path: PathBuf::new(),
+            mark: Mutex::default(),
+            was_restored: false,
             own: BootId::default(),
             known: Vec::new(),
             standing: Mutex::new(StartStanding::Taken),
             taken_at: Mutex::default(),
             was_old_copy: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn folder(&self) -> Option<&Path> {
+        self.path.parent()
     }
 
     /// This start's id.

@@ -234,6 +234,9 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         })),
         Request::NodeStatus(_) => plain(Response::NodeStatus(status(node))),
         Request::SurveyRecovery(_) => plain(Response::SurveyRecovery(usable_disks(node))),
+        Request::SurveyCopy(it) => plain(Response::SurveyCopy(
+            node.disk(it.disk)?.survey_copy(&it.partitions),
+        )),
         Request::Join(_) => Err(NodeError::new(
             NodeErrorCode::Unauthorised,
             "this node does not admit members",

@@ -384,7 +384,7 @@ fn rules_expire_nothing_of_a_snapshot_even_if_a_recovery_has_lost_it() {
             store.count_versions().await
         };
         let snapshot = store.take("first").await;
-        catalog.raise_generations().await.unwrap();
+        catalog.raise_generations(false).await.unwrap();
         store.put("old", "1").await;
         store.put("old", "2").await;
         store

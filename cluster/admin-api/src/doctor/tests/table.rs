@@ -156,6 +156,15 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
             it.nodes[3].zone = "b".into();
         }
         RecoveryPending => it.control.recovering.push("n3".into()),
+        RestorePending => {
+            it.nodes[0].disks[0].fault = Some(ringfort_wire::message::DiskFault::Restored)
+        }
+        RestoreMerging => {
+            it.nodes[0].disks[0].fault = Some(ringfort_wire::message::DiskFault::Merging)
+        }
+        PerhapsDeleted => it.nodes[0].disks[0]
+            .recovery
+            .push(ringfort_wire::message::RestoreMark::HAS_LIST.into()),
         TooFewZones => it.nodes[0].zone = "a".into(),
         LayoutBehind => it.nodes[1].layout_version = Some(6),
         MovesPaused => it.replication.is_balancing_paused = true,

@@ -230,6 +230,7 @@ impl Filling {
                     what: self.text.clone(),
                 },
             }),
+            Request::SurveyCopy(SurveyCopyRequest::default()),
             Request::FetchAuthority(FetchAuthorityRequest {}),
             Request::FetchKeys(FetchKeysRequest {
                 unless: self.flag.then_some([7; 32]),

@@ -259,6 +259,7 @@ impl Filling {
             Response::TakeRecovery(TakeRecoveryReply::Taken),
             Response::TakeRecovery(TakeRecoveryReply::Refused(self.text.clone())),
             Response::NoteRecovery(NoteRecoveryReply {}),
+            Response::SurveyCopy(SurveyCopyReply::default()),
             Response::FetchAuthority(FetchAuthorityReply::Held {
                 key: self.text.clone(),
                 certificate: self.bytes.clone(),

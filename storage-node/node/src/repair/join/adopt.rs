@@ -136,7 +136,7 @@ impl Joiner {
     }
 
     /// One disk's facts, with the generations of all buckets; `None` if any page fails.
-    async fn facts_of(
+    pub(super) async fn facts_of(
         &self,
         node: NodeId,
         asked: &[(Replica, PartitionId, Epoch)],

@@ -8,6 +8,7 @@ mod adopt;
 mod chunks;
 mod judge;
 mod memberships;
+mod merge;
 mod rows;
 #[cfg(test)]
 pub(super) mod tests;

@@ -105,7 +105,7 @@ fn a_feed_goes_on_if_a_recovery_has_lost_its_register() {
         let (sink, catalog) = (store.subscribe("sink").await, &store.observer.catalog);
         let log = store.bucket().await.reference.id.feed_log();
         catalog.end_feed(log).await.unwrap();
-        catalog.raise_generations().await.unwrap();
+        catalog.raise_generations(false).await.unwrap();
         let put = store.send(0, Method::PUT, "k").await;
         pass_ms(5_000).await;
         assert_eq!(named(&sink.events()), [put]);

@@ -123,7 +123,7 @@ fn a_recovery_pauses_the_link_until_an_operator_resumes_it() {
         recoverer.carry_out(&wanted).await.unwrap();
         pass_seconds(30).await;
         let gateway = here.gateway();
-        gateway.catalog().raise_generations().await.unwrap();
+        gateway.catalog().raise_generations(false).await.unwrap();
 
         here.send("PUT /bucket/after", "x").await;
         here.act(LinkAction::Resync).await;

@@ -1,0 +1,75 @@
+//! The folder `member` of a data disk: its copy of the layout, and the mark of `cluster restore`. Neither holds a secret. Every
+//! function blocks, and fails on an I/O error or a damaged file.
+
+use crate::file::{self, FileError, Kind, Secrecy};
+use crate::{checksummed, layout_store};
+use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_ring::layout::{Layout, Member};
+use ringfort_ring::restore::PastRow;
+use ringfort_wire::message::RestoreMark;
+use std::path::Path;
+
+/// The folder's name.
+pub const FOLDER: &str = "member";
+const MARK: &str = "member/restored";
+const FORMAT_VERSION: u8 = 1;
+
+/// The layout that a disk last applied. Writes nothing.
+pub fn read(disk: &Path) -> Result<Option<Layout>, FileError> {
+    layout_store::look_at_layout(&disk.join(FOLDER))
+}
+
+/// Replaces it. Creates no folder, so a bare mount point stays empty.
+pub fn write(disk: &Path, layout: &Layout) -> Result<(), FileError> {
+    layout_store::write(&disk.join(FOLDER), layout)
+}
+
+/// Marks a disk as restored on purpose. `fallback` stands in for a copy of the layout that is missing or damaged.
+pub fn mark_restored(disk: &Path, id: DiskId, fallback: &Layout) -> Result<(), FileError> {
+    let own = match read(disk) {
+        Err(FileError::Damaged { .. }) => None,
+        read => read?,
+    };
+    let layout = own.as_ref().unwrap_or(fallback);
+    let id_of = |member: &Member| Some(layout.disks.get(usize::from(member.disk))?.id);
+    let rows = (0..).zip(&layout.rows).filter_map(|(number, row)| {
+        let member = row.deciders().iter().find(|it| id_of(it) == Some(id))?;
+        let past = PastRow {
+            epoch: row.epoch,
+            joined: member.joined,
+            holders: row.holders().filter_map(id_of).collect(),
+        };
+        Some((PartitionId(number), past))
+    });
+    let mark = RestoreMark {
+        is_pending: true,
+        revoked: &layout.revoked | &fallback.revoked,
+        rows: rows.collect(),
+        ..RestoreMark::default()
+    };
+    file::create_folder(&disk.join(FOLDER))?;
+    write_mark(disk, &mark)
+}
+
+/// Whether a disk is marked, and has not served since.
+pub fn is_pending(disk: &Path) -> Result<bool, FileError> {
+    Ok(read_mark(disk)?.is_pending)
+}
+
+/// A disk's mark; an empty one if it was never restored.
+pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
+    let path = disk.join(MARK);
+    let decode = |bytes: &[u8]| match file::unframe(Kind::Restored, bytes)? {
+        (FORMAT_VERSION, body) => postcard::from_bytes(body).map_err(|_| "it is malformed"),
+        _ => Err("this release does not support its format version"),
+    };
+    let damaged = |why: &str| file::damaged(&path, why);
+    Ok(checksummed::look(&path, |it| decode(it).map_err(damaged))?.unwrap_or_default())
+}
+
+/// Replaces it.
+pub fn write_mark(disk: &Path, mark: &RestoreMark) -> Result<(), FileError> {
+    let body = postcard::to_allocvec(mark).expect("a mark is plain data");
+    let framed = file::frame(Kind::Restored, FORMAT_VERSION, &body);
+    checksummed::write(&disk.join(MARK), &framed, Secrecy::Plain)
+}

@@ -1,0 +1,54 @@
+//! Asks the disks whether they are restored copies, and what they held.
+
+use super::{Recoverer, name};
+use futures_util::future::join_all;
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
+use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::recover::Loss;
+use ringfort_wire::message::{SurveyCopyReply, SurveyCopyRequest};
+use std::collections::BTreeMap;
+
+pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
+
+impl Recoverer {
+    /// The disks that answer, of the nodes that are left.
+    pub(super) async fn copies(&self, base: &Layout, left: &[NodeId]) -> Copies {
+        let all = &Vec::from_iter((0..base.partition_count()).map(PartitionId));
+        let asked = base.disks.iter().map(|entry| async move {
+            let (disk, mut whole) = (entry.id, None::<SurveyCopyReply>);
+            let node = base.node_of(disk).filter(|it| left.contains(&it.id))?;
+            for some in all.chunks(2_048) {
+                let partitions = some.to_vec();
+                let request = SurveyCopyRequest { disk, partitions };
+                let mut reply = self.ask(node.id, request).await.ok()?;
+                let rows = std::mem::take(&mut reply.mark.rows);
+                whole.get_or_insert(reply).mark.rows.extend(rows);
+            }
+            Some((disk, whole?))
+        });
+        let answers = join_all(Vec::from_iter(asked)).await;
+        answers.into_iter().flatten().collect()
+    }
+}
+
+/// What keeps the disks from being merged.
+pub(super) fn unready(base: &Layout, loss: &Loss, copies: &Copies) -> Vec<String> {
+    let obstacles = base.disks.iter().filter_map(|disk| {
+        let (id, node) = (disk.id, base.node_of(disk.id)?.id);
+        let name = name(base, node);
+        match copies.get(&id) {
+            _ if loss.takes_node(node) => None,
+            _ if copies.values().any(|it| it.mark.revoked.contains(&node)) => Some(format!(
+                "one of the copies has revoked {name}: stop it, and give it up"
+            )),
+            _ if disk.standing == DiskStanding::Out || loss.disks.contains(&id) => None,
+            Some(copy) => (!copy.mark.is_pending).then(|| {
+                format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore` there, and start it again")
+            }),
+            None => Some(format!(
+                "disk {id} of {name} is not open: wait while its index is rebuilt, or give it up if it is lost"
+            )),
+        }
+    });
+    obstacles.collect()
+}

@@ -1,0 +1,119 @@
+//! Takes the highest ballot of each row, in one pass over all copies in key order.
+
+use super::super::PIECE;
+use super::{Merge, MergeResult, Survey, any};
+use futures_util::future::try_join_all;
+use ringfort_engine::compare::row_order_key;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
+use ringfort_types::catalog::set_aside;
+use ringfort_types::id::{BucketId, Payload, RowKey};
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RestoreMark, ScanRowsRequest};
+use std::collections::BTreeMap;
+
+const FETCHED_AT_ONCE: usize = 64;
+
+/// A row, and the disks that hold it, lowest ballot first.
+type Listed = (RowKey, PartitionId, Vec<(Ballot, DiskId)>);
+
+impl Merge<'_> {
+    pub(super) async fn merge_rows(&self, survey: &Survey) -> MergeResult<()> {
+        let scans = survey.scans(|id, _| {
+            let copies = survey.copies[&id].iter();
+            copies.fold(0, |all, it| all | survey.differing[&(id, it.disk)].0)
+        });
+        // The scan that is furthest behind comes first.
+        let mut cursors = BTreeMap::from_iter(scans.keys().map(|disk| ((None, *disk), None)));
+        let mut listed: BTreeMap<_, Listed> = BTreeMap::new();
+        while let Some(((_, disk), after)) = cursors.pop_first() {
+            let (wanted, limit) = (scans[&disk].clone(), PIECE);
+            let request = ScanRowsRequest {
+                wanted,
+                after,
+                limit,
+            };
+            let (reply, _) = self.ask(disk, request).await?;
+            for (key, id, ballot) in reply.rows {
+                let entry = listed.entry(Some(row_order_key(&key)));
+                let (.., held) = entry.or_insert((key, id, Vec::new()));
+                held.push((ballot, disk));
+                held.sort_unstable();
+            }
+            if let Some(last) = reply.examined {
+                cursors.insert((Some(row_order_key(&last)), disk), Some(last));
+            }
+            let rest = cursors.keys().next().map(|it| listed.split_off(&it.0));
+            let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
+            let passed = Vec::from_iter(passed.into_values());
+            // The floors must be the copies' own, so ask again whether a member has merged meanwhile.
+            let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
+                true => self.survey().await?,
+                false => Survey::default(),
+            };
+            for some in passed.chunks(FETCHED_AT_ONCE) {
+                self.take_rows(some, &fresh).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_rows(&self, rows: &[Listed], survey: &Survey) -> MergeResult<()> {
+        let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(survey, it)));
+        let fetched = try_join_all(Vec::from_iter(fetches)).await?;
+        let (mut doubted, mut stores) = (Vec::new(), Vec::new());
+        for (listed @ (key, id, _), fetched) in rows.iter().zip(fetched) {
+            let (Some((mut row, mut body)), Some(to)) = (fetched, self.partitions.get(id)) else {
+                continue;
+            };
+            let is_live = || KeyState::decode(&row.state).is_ok_and(|it| it.head.is_some());
+            if is_doubted(survey, listed) && key.part.is_none() && is_live() {
+                tracing::warn!(bucket = %key.bucket, key = ?key.key.split().0, "restoring a key that was perhaps deleted");
+                doubted.push(RowKey::object(key.bucket, key.key.without_version()));
+                if let Some(aside) = set_aside(key) {
+                    let body = std::mem::take(&mut body);
+                    self.disk.copy_row(to, aside, row.clone(), body).await?;
+                    // Every member makes the same tombstone.
+                    row.accepted = Ballot::last_at(row.accepted.time);
+                    row.state = KeyState::default().encode();
+                }
+            }
+            stores.push(self.disk.copy_row(to, key.clone(), row, body));
+        }
+        // The list comes first: a row that is stored no longer shows that this disk lacked it.
+        let listed = self.disk.start().mark.lock().perhaps_deleted.len();
+        if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
+            let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
+            self.disk.change_mark(list).await?;
+        }
+        let count = try_join_all(stores).await?.len();
+        self.joiner.totals.lock().rows += count as u64;
+        Ok(())
+    }
+
+    /// The newest copy that can be read; `None` if this disk has it, and nothing is in doubt.
+    async fn fetch(
+        &self,
+        (key, id, held): &Listed,
+        is_doubted: bool,
+    ) -> MergeResult<Option<(FetchedRow, Payload)>> {
+        for &(ballot, disk) in held.iter().rev() {
+            if !is_doubted && held.contains(&(ballot, self.disk.id())) {
+                break;
+            }
+            let rows = vec![(any(disk), *id, ANY_EPOCH, key.clone())];
+            let (mut reply, body) = self.ask(disk, FetchRowsRequest { rows }).await?;
+            if let Some(row) = reply.rows.pop().flatten() {
+                return Ok(Some((row, body)));
+            }
+            tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
+        }
+        Ok(None)
+    }
+}
+
+fn is_doubted(survey: &Survey, (key, id, held): &Listed) -> bool {
+    let is_internal = key.bucket.may_use_reserve() && key.bucket != BucketId::SYSTEM;
+    !is_internal && (survey.copies.get(id)).is_some_and(|it| is_perhaps_deleted(it, held))
+}
