@@ -9,6 +9,7 @@ mod bucket;
 mod bucket_clone;
 mod bucket_restore;
 mod cluster;
+mod cluster_restore;
 mod config;
 mod damage;
 mod definition;
@@ -115,7 +116,7 @@ pub(crate) enum Command {
     Apply(setup::ApplyArgs),
     /// Write the buckets, users, keys and more as a file for `ringfort apply`
     Export(setup::ExportArgs),
-    /// Back up and restore the metadata: buckets, keys and tiered objects, but no data
+    /// Back up and restore the metadata, or pin the disks for a backup as files
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Move in from MinIO or another S3 store, with versions, locks and users

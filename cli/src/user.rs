@@ -23,7 +23,7 @@ pub(crate) fn settle(mut matches: &ArgMatches) -> Result<(), Failure> {
     };
     let is_check = matches!(matches.try_get_one::<bool>("check"), Ok(Some(true)));
     match command[..] {
-        ["node" | "gateway"] | ["cluster", "init"] if !is_check => {
+        ["node" | "gateway"] | ["cluster", "init" | "restore"] if !is_check => {
             run_as::start_in(&[folders("data"), folders("disk")].concat(), &[])
         }
         _ => server::folder_for_commands(&folders("data")).map_or(Ok(()), |it| run_as::act_in(&it)),

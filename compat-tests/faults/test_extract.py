@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from harness.made import made_bytes
+from harness.process import wait_until
 from harness.store import Store
 
 STORED = Path(__file__).resolve().parents[2] / "tests" / "stored"
@@ -126,3 +127,15 @@ def test_cluster_init_refuses_what_an_earlier_cluster_has_left(tmp_path: Path) -
         shutil.copy(tmp_path / "old" / name, tmp_path / "new")
     for _ in range(2):
         assert "move them away" in ringfort("cluster", "init", "--data", tmp_path / "new", code=2)
+
+
+def test_a_minority_of_the_disks_is_a_gap(tmp_path: Path) -> None:
+    store = Store(tmp_path, more=("--nodes", "3", "--partitions", "16", "--bucket", "photos")).start()
+    try:
+        store.s3().put_object(Bucket="photos", Key="a", Body=b"a")
+        wait_until(store.is_whole, "all replicas", 60)
+    finally:
+        store.stop()
+    one, two = (f"--disk={store.data}/node-{number}/disk1" for number in (1, 2))
+    assert "read from a minority" in ringfort("extract", one, "--to", tmp_path / "one", code=1)
+    assert list(extract(tmp_path / "two", one, two)) == ["photos/a/null"]

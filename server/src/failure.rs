@@ -10,7 +10,7 @@ pub const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// A second signal ended the process before it had finished draining.
 pub const CUT_SHORT: u8 = 3;
-/// An import has left something out, and its report says what.
+/// An import or a restore may have left something out, and its report says what.
 pub const INCOMPLETE: u8 = 4;
 
 /// What to say if the process that was asked does not know the request.

@@ -15,6 +15,7 @@ pub mod member;
 pub mod metrics;
 pub mod node;
 pub mod output;
+pub mod restore;
 pub mod run_as;
 pub mod secrets;
 pub mod server;

@@ -213,6 +213,10 @@ impl Credentials {
         Ok(own)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.membership.is_none() && self.token.is_none()
+    }
+
     fn needed_token(&self) -> Result<&JoinToken, Failure> {
         self.token.as_ref().ok_or_else(|| {
             Failure::usage(format!(
@@ -268,9 +272,12 @@ pub fn own_id(data: &Path, environment: &Environment) -> Result<NodeId, Failure>
         });
     }
     let id = NodeId(environment.random_id());
+    save_id(data, id).map(|()| id)
+}
+
+pub(crate) fn save_id(data: &Path, id: NodeId) -> Result<(), Failure> {
     let kept = StoredId { id: id.to_string() };
-    folder::write_json(&path, &kept, Secrecy::Plain)?;
-    Ok(id)
+    folder::write_json(&data.join("identity.json"), &kept, Secrecy::Plain)
 }
 
 /// Joins, however often the authority has to be asked; a refusal ends it. `None`: a signal came first. `admin` is told what

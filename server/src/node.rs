@@ -92,6 +92,11 @@ impl ProcessKind for NodeProcess {
         let environment = &plan.environment;
         self.finish_init(data, environment)?;
         let credentials = self.credentials(data)?;
+        if credentials.is_empty()
+            && let Some(failure) = unused::lost_folder(&self.settings)
+        {
+            return Err(failure);
+        }
         let cluster = credentials.cluster()?;
         let lock = folder::open(data)?;
         let id = member::own_id(data, environment)?;

@@ -12,6 +12,7 @@ mod manifest;
 mod minio;
 mod network;
 pub(crate) mod nodes;
+pub(crate) mod restored;
 mod settings;
 mod spare;
 mod store;
@@ -256,6 +257,13 @@ impl ProcessKind for ServerProcess {
         let starting =
             startup::nodes::start(process, open, &self.storage, &layouts, network, token_hash);
         let mut parts = starting.await?;
+        let is_alone = layouts
+            .current()
+            .is_some_and(|it| it.nodes.len() == ids.len());
+        if let Some(recover) = parts.recovery.clone().filter(|_| is_alone) {
+            let disks = store.map_or_else(|| disks_of(data), |it| Ok(it.disks().to_vec()))?;
+            spawn_boxed(restored::finish(recover, disks));
+        }
         match store {
             Some(store) => {
                 parts.join_tokens.get_or_insert_with(network::no_tokens);

@@ -10,6 +10,7 @@ use crate::target::Target;
 use bytes::Bytes;
 use ringfort_engine::EngineError;
 use ringfort_engine::salvage::{Entry, LogReader};
+use ringfort_ring::layout::Layout;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::seal::matches_digest;
@@ -44,10 +45,19 @@ impl Disks {
     }
 
     /// Reports what the scan has found to be missing.
-    pub(crate) fn report_gaps(&self, target: &mut Target<'_>) -> Result<()> {
+    pub(crate) fn report_gaps(&self, layouts: &[Layout], target: &mut Target<'_>) -> Result<()> {
         let (missing, of) = (self.partitions.uncovered(), self.partitions.count);
         if missing > 0 {
             target.report(Line::Partitions { missing, of })?;
+        }
+        let cluster = self.logs.first().map(|it| it.reader.ids().1);
+        let layout = layouts
+            .iter()
+            .filter(|it| Some(it.cluster) == cluster)
+            .max_by_key(|it| it.version);
+        let partitions = layout.map_or(0, |it| self.partitions.in_minority(it));
+        if partitions > 0 {
+            target.report(Line::Minority { partitions, of })?;
         }
         self.index
             .damage()?

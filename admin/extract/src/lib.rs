@@ -55,6 +55,8 @@ pub struct ExtractOptions {
     pub has_versions: bool,
     /// Whether only the report is written.
     pub is_listing: bool,
+    /// The copies of the layout that lie beside the disks. The newest says how many replicas there were.
+    pub layouts: Vec<ringfort_ring::layout::Layout>,
     /// Whether files get their names without a sync. Only for tests: a power cut could then leave wrong bytes under a name.
     pub skips_syncs: bool,
 }
@@ -87,7 +89,7 @@ pub async fn extract(
     let mut target = Target::begin(&folder, options.skips_syncs, observe)?;
     scan::run(&logs, &mut writer, &mut target)?;
     let disks = Disks::new(logs, writer.finish()?)?;
-    disks.report_gaps(&mut target)?;
+    disks.report_gaps(&options.layouts, &mut target)?;
 
     let mut walk = Walk {
         disks: &disks,

@@ -59,6 +59,24 @@ impl Partitions {
         self.copies().map(|it| u64::from(it == 0)).sum()
     }
 
+    /// How many partitions are covered, but could have taken writes without any of these disks.
+    pub(crate) fn in_minority(&self, layout: &Layout) -> u64 {
+        let rows = (0..self.count).map(PartitionId).zip(&layout.rows);
+        let short = rows.filter(|(partition, row)| {
+            let full = self
+                .disks(*partition)
+                .filter(|(_, facts)| is_full_replica(facts));
+            let full: Vec<DiskId> = full.map(|(disk, _)| self.ids[*disk]).collect();
+            let members = row
+                .deciders()
+                .iter()
+                .filter_map(|it| layout.disks.get(usize::from(it.disk)));
+            !full.is_empty()
+                && members.filter(|it| !full.contains(&it.id)).count() > row.deciders().len() / 2
+        });
+        short.count() as u64
+    }
+
     /// The fewest full replicas that any partition has on these disks.
     pub(crate) fn copies_min(&self) -> usize {
         self.copies().min().unwrap_or(0)

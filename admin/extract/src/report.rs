@@ -15,6 +15,8 @@ pub const FILE_NAME: &str = "report.jsonl";
 pub enum Line {
     /// Disks are missing, and with them keys that nothing names.
     Partitions { missing: u64, of: u32 },
+    /// Most replicas of some partitions are missing, so their files may be out of date.
+    Minority { partitions: u64, of: u32 },
     /// A place on a disk that cannot be read.
     Damage(Damage),
     /// A bucket. One without a name has lost its record, or was deleted with its objects.
@@ -143,6 +145,7 @@ pub struct Summary {
     pub blocked: u64,
     pub damaged_places: u64,
     pub missing_partitions: u64,
+    pub minority_partitions: u64,
     pub unnamed_buckets: u64,
     /// The fewest replicas that any partition has on these disks. Only a majority is sure to have every write.
     pub replicas_min: usize,
@@ -152,6 +155,7 @@ impl Summary {
     pub(crate) fn count(&mut self, line: &Line) {
         let (gaps, added) = match line {
             Line::Partitions { missing, .. } => (&mut self.missing_partitions, *missing),
+            Line::Minority { partitions, .. } => (&mut self.minority_partitions, *partitions),
             Line::Damage(_) => (&mut self.damaged_places, 1),
             Line::Bucket { name: None, .. } => (&mut self.unnamed_buckets, 1),
             Line::Bucket { .. } | Line::Summary(_) => return,

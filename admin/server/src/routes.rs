@@ -170,6 +170,8 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::Backup), backup::save::layout)
         .add(Operator(Right::Backup), backup::save::registers)
         .add(Operator(Right::Backup), backup::save::objects)
+        .add(Operator(Right::Maintain), backup::pin::take)
+        .add(Operator(Right::Maintain), backup::pin::release)
         .add(Operator(Right::Restore), backup::load::restore).with(Limits::RESTORE)
         .add(Operator(Right::Restore), backup::load_tiered::restore_tiered).with(Limits::RESTORE)
 

@@ -1,6 +1,7 @@
 //! `ringfort backup`: a cluster's metadata in one file, without object data.
 
 mod file;
+mod pin;
 mod restore;
 mod tiered;
 
@@ -41,6 +42,10 @@ pub(crate) enum BackupCommand {
     /// Restore buckets and access keys into a new cluster. The buckets have new ids. The layout, open uploads and all objects
     /// outside tiers are NOT restored
     Restore(RestoreArgs),
+    /// Make the running store safe to copy with restic, borg or rsync. Its disks free no space until the pin ends
+    Pin(pin::PinArgs),
+    /// End the pin after the copy. Exits with 1 if it has not held on every disk
+    Unpin(AdminArgs),
 }
 
 /// The key of a sealed backup.
@@ -146,6 +151,8 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
         BackupCommand::Create(args) => metadata(&args).await?,
         BackupCommand::Show(args) => show(&args)?,
         BackupCommand::Restore(args) => restore::run(&args).await?,
+        BackupCommand::Pin(args) => return pin::pin(&args).await,
+        BackupCommand::Unpin(admin) => return pin::unpin(&admin).await,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -34,6 +34,9 @@ use std::process::ExitCode;
 pub(crate) enum ClusterCommand {
     /// Create a cluster in the folder of its first node
     Init(InitArgs),
+    /// Prepare a stopped node or server whose folders come from a backup, or whose cluster has lost its system disks. Exits with 4 if
+    /// something may be missing
+    Restore(super::cluster_restore::RestoreArgs),
     /// Create a join token, which admits one process. Ask a storage node: --admin-endpoint is its --admin-listen
     Token(TokenArgs),
     /// Replace the admin token of a process, even if the old one is lost
@@ -167,6 +170,7 @@ struct JoinTokenList {
 pub(crate) async fn run(command: ClusterCommand) -> Result<ExitCode, Failure> {
     match command {
         ClusterCommand::Init(args) => init(&args),
+        ClusterCommand::Restore(args) => super::cluster_restore::run(&args),
         ClusterCommand::Token(args) => token(args).await,
         ClusterCommand::AdminToken(args) => replace_token(&args),
         ClusterCommand::RevokeToken(args) => revoke_token(args).await,

@@ -52,6 +52,7 @@ pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
         prefix: args.prefix.unwrap_or_default(),
         has_versions: args.versions,
         is_listing: args.list,
+        layouts: found.layouts,
         skips_syncs: false,
     };
     let mut screen = Screen {
@@ -129,7 +130,10 @@ impl Screen {
                     .filter(|_| it.status != Status::DeleteMarker);
                 reason.map(|why| format!("{status}: {name}: {why}"))
             }
-            Line::Partitions { .. } | Line::Bucket { .. } | Line::Summary(_) => None,
+            Line::Partitions { .. }
+            | Line::Minority { .. }
+            | Line::Bucket { .. }
+            | Line::Summary(_) => None,
         };
         if self.gaps.len() < GAPS_SHOWN {
             self.gaps.extend(gap);
@@ -158,6 +162,7 @@ fn conclusion(summary: &Summary, options: &ExtractOptions) -> Vec<String> {
     #[rustfmt::skip]
     let gaps = [
         ("Missing partitions", summary.missing_partitions, "Their objects are not even named: add the other disks, with a new --to"),
+        ("Partitions read from a minority", summary.minority_partitions, "These disks may have missed writes and deletions: add the others, with a new --to"),
         ("Damaged places", summary.damaged_places, "A hole may hide objects, overwrites and deletions, unless another disk has them"),
         ("Lost objects", summary.lost, "Add any other disks or copies, even old ones, with a new --to"),
         ("Uncertain objects", summary.uncertain, "They may have been replaced or deleted, and go into the folder `uncertain`"),
@@ -169,7 +174,7 @@ fn conclusion(summary: &Summary, options: &ExtractOptions) -> Vec<String> {
     for (what, count, advice) in gaps.into_iter().filter(|it| it.1 > 0) {
         lines.push(format!("{what}: {count}. {advice}."));
     }
-    if summary.replicas_min == 1 {
+    if summary.replicas_min == 1 && options.layouts.is_empty() {
         lines.push("Some keys were read from a single replica. If the store had more, this one may have missed writes.".to_owned());
     }
     lines

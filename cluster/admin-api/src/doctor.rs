@@ -3,6 +3,7 @@
 //! A finding says what happened, what is at risk, and the command or action that helps. *Problems* need an operator; *notes*
 //! resolve on their own. Left out: whatever no process can know, such as what a node's log says.
 
+mod backup_pin;
 mod causes;
 mod clones;
 mod cluster;
@@ -58,6 +59,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     tiers::look,
     snapshots::look,
     clones::look,
+    backup_pin::look,
     jobs::look,
     log::look,
     restore::look,

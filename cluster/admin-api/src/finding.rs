@@ -341,6 +341,10 @@ findings! {
     LogLinesDropped = "log-lines-dropped", Cluster, [], "If it recurs, give the log more room or a faster reader.";
     /// Objects are encrypted with keys that exist only on the nodes.
     KmsKeyNotExported = "kms-key-not-exported", Cluster, [], "Run `ringfort kms export`, and keep the file elsewhere.";
+    /// The disks are pinned for a backup, and free no space.
+    BackupPinned = "backup-pinned", Cluster, [], "Once the copy has ended, run `ringfort backup unpin`.";
+    /// A backup's pin has expired, or a full disk has broken it.
+    BackupPinEnded = "backup-pin-ended", Cluster, [], "Run `ringfort backup unpin`. Then pin and copy again.";
     /// Some nodes lack built-in keys.
     KmsKeyNotCopied = "kms-key-not-copied", Cluster, [Any(NODE_AWAY)], "If it lasts, check that their `--data` folders can be written.";
     /// Keys share a device with the data that they encrypt.

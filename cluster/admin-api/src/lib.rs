@@ -6,6 +6,7 @@
 
 pub mod audit;
 pub mod backup;
+pub mod backup_pin;
 pub mod bucket_restore;
 pub mod capacity;
 pub mod change;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-const FILE_NAME: &str = "horizons";
+pub(crate) const FILE_NAME: &str = "horizons";
 const FORMAT_VERSION: u8 = 1;
 
 /// How often the horizons are written, if they have changed.

@@ -29,5 +29,6 @@ mod push;
 pub mod recover;
 pub mod recovery;
 mod replacement;
+pub mod restored;
 pub mod service;
 pub mod token;

@@ -3,9 +3,12 @@
 use super::NodeSettings;
 use crate::failure::Failure;
 use crate::folder;
+use ringfort_admin_api::figures::quoted;
 use ringfort_engine::Engine;
 use ringfort_engine::disk::read_only::ReadOnlyDisk;
+use ringfort_storage_node::folders::{Held, look_into};
 use ringfort_wire::authority::Authority as CertificateAuthority;
+use std::path::Path;
 
 /// A new layout over an earlier cluster's disks would drop their rows.
 pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
@@ -17,7 +20,8 @@ pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
         if Engine::exists(&disk).map_err(|error| failed(&error))? {
             return Err(Failure::usage(format!(
                 "{shown} holds a disk of an earlier cluster, whose objects a new cluster would lose: give an empty --disk folder. \
-                 To get the objects back, run `ringfort extract --disk {shown} --to FOLDER`, with a --disk for each old disk"
+                 {}",
+                way_back(settings)
             )));
         }
     }
@@ -30,11 +34,38 @@ pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
     if has_authority && !folder::remembered_path(data).exists() {
         return Err(Failure::usage(format!(
             "{} holds the authority.key and authority.crt of an earlier cluster, which `cluster init` cannot bring back: move \
-             them away to create a new one. `ringfort extract` reads the objects from the old disks",
+             them away to create a new one. `ringfort cluster restore` brings back the old one from its disks",
             data.display()
         )));
     }
     Ok(())
+}
+
+/// Recognises a lost system disk, for a node that has neither a membership nor a token.
+pub(super) fn lost_folder(settings: &NodeSettings) -> Option<Failure> {
+    let used = settings
+        .disks
+        .iter()
+        .find(|it| matches!(look_into(it), Held::Disk(_)))?;
+    let (used, data, advice) = (used.display(), settings.data.display(), way_back(settings));
+    Some(Failure::usage(format!(
+        "{used} is a disk of a cluster, but {data} lacks the node's own files, and there is no --join TOKEN. {advice}"
+    )))
+}
+
+fn way_back(settings: &NodeSettings) -> String {
+    let shown = |path: &Path| quoted(&path.to_string_lossy());
+    let disks: String = settings
+        .disks
+        .iter()
+        .map(|it| format!(" --disk {}", shown(it)))
+        .collect();
+    format!(
+        "If this machine was reinstalled and the cluster still runs, start with --join and a token from `ringfort cluster token --role \
+         node --replace NAME`. If most system disks are lost, run `ringfort cluster restore --atomic --data {}{disks}`, and the like \
+         on every node. `ringfort extract{disks} --to FOLDER` reads the objects without a cluster",
+        shown(&settings.data)
+    )
 }
 
 #[cfg(test)]

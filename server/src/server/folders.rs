@@ -44,8 +44,8 @@ pub(super) fn check_new(folders: &[PathBuf]) -> Result<(), Failure> {
     let disk = first.join("disk1");
     if is_disk(&disk) {
         return Err(Failure::usage(format!(
-            "{} is a disk of a store, but {} does not contain that store's own files: name the store's other folders with \
-             --data, too, or restore a copy of the files",
+            "{0} is a disk of a store, but {1} does not contain that store's own files: name the store's other folders with \
+             --data, too. If the files are lost, run `ringfort cluster restore --atomic --data {1}`",
             disk.display(),
             first.display()
         )));

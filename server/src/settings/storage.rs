@@ -254,12 +254,15 @@ fn not_opened(error: OpenError) -> Failure {
     match error {
         OpenError::Folder(error) => Failure::start(error),
         OpenError::Disks(
-            error @ (NodeStartError::OtherCluster { .. }
-            | NodeStartError::NoDisk
-            | NodeStartError::Disk {
+            error @ NodeStartError::Disk {
                 error: EngineError::Corrupt { .. },
                 ..
-            }),
+            },
+        ) => Failure::usage(format!(
+            "{error}. If the store comes from a backup, run `ringfort cluster restore` with the same --data first"
+        )),
+        OpenError::Disks(
+            error @ (NodeStartError::OtherCluster { .. } | NodeStartError::NoDisk),
         ) => Failure::usage(error),
         // A disk may be back in a moment.
         OpenError::Disks(error) => Failure::failed(error),

@@ -17,10 +17,12 @@ mod open;
 mod outboxes;
 pub mod partition_map;
 mod partition_sizes;
+mod pin;
 mod queue;
 mod read;
 mod reclaim;
 mod recovery;
+pub mod restore;
 pub mod salvage;
 pub mod scrub;
 pub mod segment;
@@ -426,9 +428,18 @@ impl Engine {
     pub async fn compact_once(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
         // Skips the queue of reads: a full disk takes no writes before it has made room.
         self.on_a_thread(move |inner| {
-            inner
+            let is_pinned = || inner.store.pin.held().is_some();
+            if is_pinned() {
+                return Ok(CompactReport::default());
+            }
+            match inner
                 .reclaimer
                 .run_once(max_bytes, &|| while inner.step() {})
+            {
+                // A pin has overtaken the step, which goes on after it.
+                Err(EngineError::Io { .. }) if is_pinned() => Ok(CompactReport::default()),
+                done => done,
+            }
         })
         .await
     }

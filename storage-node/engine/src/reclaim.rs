@@ -357,6 +357,7 @@ impl Compactor {
             .file
             .len()
             .map_err(io_failure("measure a segment"))?;
+        let _unpinned = self.store.pin.exclude()?;
         // For readers that have already looked up a record in this segment.
         let stays_open = segment.file.stay_open();
         stays_open.map_err(io_failure("keep a segment open"))?;

@@ -311,6 +311,7 @@ impl Recovery {
             synced: Mutex::new(known),
             anchor: Mutex::new(anchor),
             gate: WriteGate::new(),
+            pin: crate::pin::PinSlot::load(&**disk, names)?,
             counters: Default::default(),
             syncs: Default::default(),
             gone,

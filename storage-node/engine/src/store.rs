@@ -117,6 +117,7 @@ pub struct Store {
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
     pub gate: WriteGate,
+    pub(crate) pin: crate::pin::PinSlot,
     pub(crate) counters: Counters,
     /// How long commits' syncs take.
     pub syncs: SyncLog,

@@ -14,7 +14,9 @@ pub(crate) async fn gather(
     foreign: Option<&ForeignCalls>,
     freshness: Freshness,
 ) -> ClusterStatus {
-    let (mut status, jobs) = tokio::join!(status::gather(state), jobs::gather(state));
+    let pins = crate::backup::pin::evidence(state);
+    let (mut status, jobs, pins) = tokio::join!(status::gather(state), jobs::gather(state), pins);
+    status.pins = pins;
     // Jobs are unknown only without a layout.
     status.jobs = jobs.ok();
     complete(state, &mut status, foreign, freshness).await;
@@ -29,11 +31,12 @@ pub(crate) async fn gather_until(
     deadline: Instant,
 ) -> (ClusterStatus, bool) {
     let jobs = timeout_at(deadline, jobs::gather(state));
-    let (mut status, jobs) = tokio::join!(status::gather(state), jobs);
-    let Ok(jobs) = jobs else {
+    let pins = timeout_at(deadline, crate::backup::pin::evidence(state));
+    let (mut status, jobs, pins) = tokio::join!(status::gather(state), jobs, pins);
+    let (Ok(jobs), Ok(pins)) = (jobs, pins) else {
         return (status, false);
     };
-    status.jobs = jobs.ok();
+    (status.jobs, status.pins) = (jobs.ok(), pins);
     let rest = complete(state, &mut status, foreign, Freshness::Now);
     let is_complete = timeout_at(deadline, rest).await.is_ok();
     (status, is_complete)

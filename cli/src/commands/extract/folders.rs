@@ -1,9 +1,11 @@
 //! Finds the disks in and below the given folders. It reads no settings, which may be lost or name another machine's paths.
 
 use crate::failure::Failure;
-use ringfort_control::file;
+use ringfort_control::layout_store::look_at_layout;
+use ringfort_control::{disk_layout, file};
 use ringfort_engine::disk::read_only::ReadOnlyDisk;
 use ringfort_extract::Source;
+use ringfort_ring::layout::Layout;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ pub(super) struct Found {
     pub(super) disks: Vec<Source>,
     /// All that were searched. They may hold keyrings.
     pub(super) folders: Vec<PathBuf>,
+    pub(super) layouts: Vec<Layout>,
 }
 
 pub(super) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
@@ -73,6 +76,12 @@ impl Found {
             let below = folder.join(&*name);
             if depth < DEPTH_MAX && below.is_dir() {
                 self.visit(below, depth + 1)?;
+            }
+        }
+        for copy in [look_at_layout(&folder), disk_layout::read(&folder)] {
+            match copy {
+                Ok(layout) => self.layouts.extend(layout),
+                Err(error) => anstream::eprintln!("warning: going on without this layout: {error}"),
             }
         }
         self.folders.push(folder);

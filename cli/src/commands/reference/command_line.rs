@@ -21,7 +21,7 @@ const COMMANDS: &str = "# Commands
 | 1 | failed, or found a problem |
 | 2 | the command line, a setting or a folder is invalid; nothing was started |
 | 3 | stopped without waiting for every request |
-| 4 | an [import](import.md#the-report) has left something out |
+| 4 | an [import](import.md#the-report) has left something out, or a [restore](backups.md#restoring-files) may have |
 
 The verbs are `create`, `list`, `show`, `set`, `enable`, `disable` and `delete`. `add`, `ls`, `status`, `info`, `on`, `off`, `remove` and `rm`
 work too, as do all spellings of earlier releases.

@@ -111,6 +111,9 @@ pub struct ClusterStatus {
     /// What this process knows about the encryption keys. Gathered only for the health report.
     #[serde(skip)]
     pub keys: Option<crate::kms::KeyEvidence>,
+    /// The last pin of each disk. Gathered only for the health report.
+    #[serde(skip)]
+    pub pins: Vec<ringfort_wire::message::PinStatus>,
     /// The snapshots of all buckets. Gathered only for the health report.
     #[serde(skip)]
     pub snapshots: Option<crate::snapshot::SnapshotEvidence>,

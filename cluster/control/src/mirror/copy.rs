@@ -115,6 +115,16 @@ impl LayoutCopy {
         self.term.vote
     }
 
+    /// Gives a restored folder this layout, and keeps the next start from resetting the vote that the restore has ended. Blocks.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn restore(folder: &Path, layout: &Layout) -> Result<(), FileError> {
+        let (term, vote) = (Term::read(folder).unwrap_or_default(), Vote::InFirstFolder);
+        Term { vote, ..term }.write(folder)?;
+        layout_store::write(folder, layout)
+    }
+
     /// Replaces the layout of a folder that this process has locked. Blocks.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! body, a chunk), which is never copied into the body. Every kind has one line in [`requests!`].
 
 mod backlog;
+mod backup_pin;
 mod chunk;
 mod chunk_link;
 mod compare_list;
@@ -30,6 +31,7 @@ mod usage;
 mod versions;
 
 pub use backlog::*;
+pub use backup_pin::*;
 pub use chunk::*;
 pub use chunk_link::*;
 pub use compare_list::*;
@@ -212,6 +214,8 @@ requests! {
     18 PartitionSizes(PartitionSizesRequest) -> PartitionSizesReply;
     /// What has a node left to repair? Requires feature level 4.
     19 Backlog(BacklogRequest) -> BacklogReply;
+    /// Take, show or end the pins of a node's disks. Requires feature level 5.
+    42 Pin(PinRequest) -> PinReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
     /// List the rows of differing leaves.

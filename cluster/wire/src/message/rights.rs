@@ -41,6 +41,7 @@ impl Request {
             | Self::NodeHealth(_)
             | Self::PartitionSizes(_)
             | Self::Backlog(_)
+            | Self::Pin(_)
             | Self::ClusterHealth(_)
             | Self::Releases(_)
             | Self::ControlStanding(_)

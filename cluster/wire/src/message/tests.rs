@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 67] = [
+const KINDS: [(u16, &str); 68] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -378,6 +378,7 @@ const KINDS: [(u16, &str); 67] = [
     (58, "ControlStanding"),
     (59, "Usage"),
     (18, "PartitionSizes"),
+    (42, "Pin"),
     (19, "Backlog"),
     (60, "Releases"),
     (61, "CompareList"),

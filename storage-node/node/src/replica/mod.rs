@@ -300,6 +300,9 @@ impl DiskReplica {
 
     /// Runs one bounded piece of compaction.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
+        self.engine()
+            .check_pin(self.inner.environment.now_ms())
+            .await?;
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
             // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.

@@ -1,5 +1,6 @@
 //! Dispatches each request to the disk that handles it, in one exhaustive match.
 
+mod backup_pin;
 mod downloads;
 mod feeds;
 mod forms;
@@ -224,6 +225,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         Request::PartitionSizes(_) => {
             plain(Response::PartitionSizes(sizes::partition_sizes(node).await))
         }
+        Request::Pin(request) => plain(Response::Pin(backup_pin::answer(node, request).await)),
         Request::Backlog(_) => plain(Response::Backlog(node.backlog())),
         Request::Ping(_) => plain(Response::Ping(ping(node))),
         Request::GetLayout(request) => plain(Response::GetLayout(GetLayoutReply {

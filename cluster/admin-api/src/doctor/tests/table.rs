@@ -16,9 +16,18 @@ use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_wire::foreign::ANOTHER_CLUSTER;
+use ringfort_wire::message::{PinState, PinStatus};
 
 /// Beyond every limit, in seconds or in milliseconds.
 const LONG: u64 = 1_000_000;
+
+fn pin(state: PinState) -> PinStatus {
+    PinStatus {
+        at_ms: 1,
+        until_ms: 2,
+        state,
+    }
+}
 
 /// Adds the evidence for a finding. `error` is what failed, if the finding quotes that.
 fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
@@ -184,6 +193,8 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         LogFailing => job(it, LOG_JOB, "", STALLED_UNIT, error),
         LogLinesDropped => job(it, LOG_JOB, "", "lines", error),
         KmsKeyNotExported => master_key(it).is_exported = false,
+        BackupPinned => it.pins.push(pin(PinState::Held)),
+        BackupPinEnded => it.pins.push(pin(PinState::Expired)),
         KmsKeyNotCopied => master_key(it).missing_on.push("n2".into()),
         KmsKeyBesideData => master_key(it).shares_device = true,
         KmsFilesDiffer => {

@@ -247,6 +247,10 @@ impl Filling {
                 buckets: vec![self.bucket()],
             }),
             Request::PartitionSizes(PartitionSizesRequest {}),
+            Request::Pin(PinRequest::Take {
+                at_ms: self.number,
+                for_ms: self.number,
+            }),
             Request::Backlog(BacklogRequest {}),
             Request::Releases(ReleasesRequest {}),
             Request::CompareList(CompareListRequest {

@@ -293,6 +293,9 @@ impl Filling {
             Response::PartitionSizes(PartitionSizesReply {
                 disks: vec![(DiskId(self.id), vec![(self.partition(), self.number)])],
             }),
+            Response::Pin(PinReply {
+                disks: vec![(DiskId(self.id), Ok(None))],
+            }),
             Response::Backlog(BacklogReply {
                 disks: vec![DiskBacklog {
                     disk: DiskId(self.id),

@@ -1,0 +1,118 @@
+//! Pins the disks of all nodes, and ends that pin.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use axum::http::StatusCode;
+use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinReport, PostBackupPin};
+use ringfort_admin_api::figures::moment;
+use ringfort_ring::layout::DiskStanding;
+use ringfort_ring::level::require;
+use ringfort_wire::message::{PinRequest, PinState, PinStatus};
+
+const FOR_MAX_S: u64 = 30 * 24 * 60 * 60;
+
+/// The name of a disk that the cluster uses, and its last pin.
+type DiskPin = (String, Result<Option<PinStatus>, String>);
+
+pub(crate) async fn take(
+    state: AdminState,
+    caller: Caller,
+    PostBackupPin { body }: PostBackupPin,
+) -> Result<PinReport, ApiError> {
+    if !(1..=FOR_MAX_S).contains(&body.for_s) {
+        return Err(ApiError::invalid("a pin lasts from 1 second to 30 days"));
+    }
+    // A second pin would spoil a copy that is under way, and the first would not cover what was written since.
+    let before = ask(&state, PinRequest::Show).await?;
+    if let Some(held) = pins(&before).find(|it| it.state == PinState::Held) {
+        let since = moment(held.at_ms);
+        let why = format!(
+            "the store has been pinned since {since}: once that copy has ended, run `ringfort backup unpin`"
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, "Refused", why));
+    }
+    let (at_ms, for_ms) = (state.coordinator.environment().now_ms(), body.for_s * 1000);
+    caller.changed("", "PinDisks", "", &body.for_s.to_string());
+    let disks = ask(&state, PinRequest::Take { at_ms, for_ms }).await?;
+    Ok(report(&disks, at_ms, at_ms + for_ms))
+}
+
+pub(crate) async fn release(
+    state: AdminState,
+    caller: Caller,
+    _: DeleteBackupPin,
+) -> Result<PinReport, ApiError> {
+    let disks = ask(&state, PinRequest::Release).await?;
+    caller.changed("", "UnpinDisks", "", "");
+    let open =
+        pins(&disks).filter(|it| !matches!(it.state, PinState::Released | PinState::Dismissed));
+    let newest = open.max_by_key(|it| it.at_ms).ok_or_else(|| {
+        let why = "no disk that answers is pinned: run `ringfort backup pin` before a copy";
+        ApiError::new(StatusCode::CONFLICT, "Refused", why)
+    })?;
+    Ok(report(&disks, newest.at_ms, newest.until_ms))
+}
+
+fn pins(disks: &[DiskPin]) -> impl Iterator<Item = PinStatus> {
+    disks.iter().filter_map(|(_, pin)| *pin.as_ref().ok()?)
+}
+
+async fn ask(state: &AdminState, request: PinRequest) -> Result<Vec<DiskPin>, ApiError> {
+    let layout = state
+        .coordinator
+        .layout()
+        .ok_or_else(ApiError::not_formed)?;
+    require("a pin", PinRequest::LEVEL, Some(layout.level))?;
+    let replies = state.coordinator.ask_all_nodes(&request).await;
+    let used = layout
+        .disks
+        .iter()
+        .filter(|it| it.standing != DiskStanding::Out);
+    let disks = used.map(|disk| {
+        let node = &layout.nodes[usize::from(disk.node)];
+        let pin = replies
+            .iter()
+            .find(|it| it.0 == node.id)
+            .and_then(|(_, reply)| match reply {
+                Ok(reply) => reply
+                    .disks
+                    .iter()
+                    .find(|it| it.0 == disk.id)
+                    .map(|it| it.1.clone()),
+                Err(error) => Some(Err(error.to_string())),
+            });
+        let name = format!("disk {:.8} of {}", disk.id.to_string(), node.name);
+        (
+            name,
+            pin.unwrap_or_else(|| Err("it is not open".to_owned())),
+        )
+    });
+    Ok(disks.collect())
+}
+
+fn report(disks: &[DiskPin], at_ms: u64, until_ms: u64) -> PinReport {
+    let problems = disks.iter().filter_map(|(name, pin)| {
+        let why = match pin {
+            Ok(Some(pin)) if pin.at_ms == at_ms => match pin.state {
+                PinState::Held | PinState::Released => return None,
+                PinState::Expired => "the pin has expired; give a longer --for",
+                PinState::Broken => "the pin broke when the disk became full; free some space",
+                PinState::Dismissed | PinState::Restored => "the pin has ended early",
+            },
+            Ok(_) => "it does not have this pin",
+            Err(why) => why.as_str(),
+        };
+        Some(format!("{name}: {why}"))
+    });
+    PinReport {
+        at_ms,
+        until_ms,
+        problems: problems.collect(),
+    }
+}
+
+/// The last pins of the disks that answer, for the health report. Other findings name those that do not.
+pub(crate) async fn evidence(state: &AdminState) -> Vec<PinStatus> {
+    pins(&ask(state, PinRequest::Show).await.unwrap_or_default()).collect()
+}

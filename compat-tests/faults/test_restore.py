@@ -1,0 +1,300 @@
+"""Backups as files, and lost system disks: `backup pin` and `cluster restore`."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tarfile
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import Cluster, http_status
+from harness.made import made_bytes
+from harness.ports import free_ports
+from harness.process import wait_until
+from harness.store import Store
+
+pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own")
+
+INCOMPLETE = 4
+OLD = {f"old/{n}": made_bytes(n, 300_000 if n % 4 == 0 else 900) for n in range(32)}
+SHAPES = {"one-disk": (("a",), ()), "three-disks": (("a", "b", "c"), ()), "three-nodes": (("a",), ("--nodes", "3"))}
+
+
+def ringfort(*words: object, code: int = 0) -> str:
+    done = subprocess.run([os.environ["RINGFORT_BIN"], *map(str, words)], capture_output=True, text=True)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def restore(store: Store, *flags: str, code: int = 0) -> str:
+    return ringfort("cluster", "restore", *(f"--data={it}" for it in store.disks), *flags, code=code)
+
+
+def copy(source: Path, to: Path) -> None:
+    to.parent.mkdir(exist_ok=True)
+    done = subprocess.run(["cp", "-a", "--sparse=always", source, to], capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"})
+    # A running process renames its small files.
+    assert all("No such file" in it or "replaced while" in it for it in done.stderr.splitlines()), done.stderr
+
+
+def fill(s3: Any) -> None:
+    s3.create_bucket(Bucket="data")
+    for key, body in OLD.items():
+        s3.put_object(Bucket="data", Key=key, Body=body)
+
+
+def check(s3: Any, objects: dict[str, bytes] = OLD) -> None:
+    for key, body in objects.items():
+        assert s3.get_object(Bucket="data", Key=key)["Body"].read() == body, key
+    s3.put_object(Bucket="data", Key="after", Body=b"x")
+
+
+def findings(store: Store) -> set[str]:
+    return {it["code"] for it in store.ringfort("doctor", codes=(0, 1))["findings"]}
+
+
+@contextmanager
+def overwriting(s3: Any) -> Iterator[None]:
+    ends = threading.Event()
+
+    def write() -> int:
+        count = 0
+        while not ends.is_set():
+            s3.put_object(Bucket="data", Key=f"hot/{count % 4}", Body=made_bytes(count, 60_000))
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        try:
+            yield
+        finally:
+            ends.set()
+        assert writing.result() > 0
+
+
+@pytest.fixture
+def store_in(tmp_path: Path) -> Iterator[Callable[..., Store]]:
+    with ExitStack() as stack:
+
+        def make(name: str, shape: str = "one-disk") -> Store:
+            (tmp_path / name).mkdir(exist_ok=True)
+            disks, flags = SHAPES[shape]
+            store = Store(tmp_path / name, disks, ("--partitions", "16", *flags))
+            stack.callback(store.process.kill)
+            return store
+
+        yield make
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_server_returns_to_its_pin_with_one_command(store_in: Callable[..., Store], shape: str) -> None:
+    store, restored = store_in("live", shape).start(), store_in("copy", shape)
+    fill(store.s3())
+    assert store.run("backup", "unpin").returncode == 1
+    pin = store.ringfort("backup", "pin", "--for", "1h")
+    assert "backup unpin" in store.run("backup", "pin", "--for", "1h").stderr
+    assert "in use" in restore(store, "--to-pin", code=2)
+    store.s3().delete_object(Bucket="data", Key="old/0")
+    for source, to in zip(store.disks, restored.disks, strict=True):
+        copy(source, to)
+    assert store.ringfort("backup", "unpin")["problems"] == []
+    store.stop()
+
+    if len(store.disks) > 1:
+        assert "of its original" in ringfort("cluster", "restore", "--data", restored.data, code=2)
+    for _ in range(2):
+        report = json.loads(restore(restored, "--to-pin", "--json"))
+        assert (report["is_whole"], report["pinned_at_ms"]) == (True, pin["at_ms"])
+    check(restored.start().s3())
+    restored.stop()
+    assert "Nothing was changed" in restore(restored, "--to-pin", code=1)
+    check(restored.start().s3(), {"after": b"x"})
+
+
+def test_a_copy_without_a_pin_serves_and_never_claims_to_be_whole(store_in: Callable[..., Store]) -> None:
+    store, restored = store_in("live").start(), store_in("copy")
+    fill(store.s3())
+    copy(store.data / "disk1", restored.data / "disk1")
+    # The other files are newer than the disk.
+    store.stop()
+    store.start().stop()
+    shutil.copytree(store.data, restored.data, ignore=shutil.ignore_patterns("disk1"), dirs_exist_ok=True)
+    assert "no pin" in restore(restored, "--to-pin", code=1)
+    for _ in range(2):
+        assert "INCOMPLETE" in restore(restored, code=INCOMPLETE)
+    check(restored.start().s3())
+
+
+@pytest.mark.long
+def test_a_pin_outlasts_a_restart_but_not_its_time(store_in: Callable[..., Store]) -> None:
+    store = store_in("live").start()
+    assert "30 days" in store.run("backup", "pin", "--for", "31d").stderr
+    store.ringfort("backup", "pin", "--for", "1h")
+    store.process.kill()
+    assert "backup-pinned" in findings(store.start())
+    store.ringfort("backup", "unpin")
+    store.ringfort("backup", "pin", "--for", "1s")
+    wait_until(lambda: "backup-pin-ended" in findings(store), "the pin's end", 30)
+    assert "expired" in store.ringfort("backup", "unpin", codes=(1,))["problems"][0]
+    assert not {"backup-pinned", "backup-pin-ended"} & findings(store)
+
+
+@pytest.mark.long
+def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store]) -> None:
+    store, restored = store_in("live").start(), store_in("copy")
+    fill(store.s3())
+    store.stop()
+    copy(store.data / "disk1", restored.data / "disk1")
+    ringfort(*advice(restored.refuses_to_start()[1], "cluster restore"))
+    check(restored.start().s3())
+
+
+@pytest.mark.long
+def test_the_level_of_an_older_store_rises_only_with_consent(tmp_path: Path) -> None:
+    with tarfile.open(Path(__file__).resolve().parents[2] / "tests/stored/e07a261.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    store = Store(tmp_path, ("server",))
+    assert "add --raise-level" in restore(store, code=2)
+    restore(store, "--raise-level", code=INCOMPLETE)
+    try:
+        assert store.start().s3().list_buckets()["Buckets"]
+    finally:
+        store.process.kill()
+
+
+@pytest.mark.long
+def test_restic_copies_a_pinned_server_while_compaction_has_work(store_in: Callable[..., Store], tmp_path: Path) -> None:
+    def restic(*words: object) -> None:
+        argv = ["restic", "--no-cache", "--repo", str(tmp_path / "repo"), *map(str, words)]
+        done = subprocess.run(argv, cwd=store.folder, env={**os.environ, "RESTIC_PASSWORD": "test"}, capture_output=True, text=True)
+        # 3: a temporary file has vanished.
+        assert done.returncode in (0, 3), done.stderr
+
+    store, restored = store_in("live").start(), store_in("copy")
+    s3 = store.s3()
+    restic("init")
+    fill(s3)
+    cold = {f"cold/{n}": made_bytes(n, 2_000) for n in range(200)}
+    for key, body in cold.items():
+        s3.put_object(Bucket="data", Key=key, Body=body)
+        s3.put_object(Bucket="data", Key=f"{key}.warm", Body=made_bytes(key, 60_000))
+    with overwriting(store.s3()):
+        store.ringfort("backup", "pin", "--for", "1h")
+        pinned = sorted(store.data.glob("disk1/segment-*"))[:-1]
+        for key in cold:
+            s3.put_object(Bucket="data", Key=f"{key}.warm", Body=b"")
+        restic("backup", store.data.name)
+        assert all(it.exists() for it in pinned)
+        store.ringfort("backup", "unpin")
+    wait_until(lambda: sum(not it.exists() for it in pinned) >= 2, "compaction of what was pinned", 60)
+    store.stop()
+    restic("restore", "latest", "--target", restored.folder)
+    restore(restored, "--to-pin")
+    check(restored.start().s3(), OLD | cold | {f"{key}.warm": made_bytes(key, 60_000) for key in cold})
+
+
+def advice(text: str, command: str) -> list[str]:
+    found = re.search(f"`ringfort ({command}[^`]*)`", text)
+    assert found, text
+    return shlex.split(found[1])
+
+
+@contextmanager
+def filled_cluster(folder: Path, nodes: int, disks: int = 1, **settings: str) -> Iterator[tuple[Cluster, Any]]:
+    cluster = Cluster(nodes, 1, folder=folder, disks=disks, settings={"RINGFORT_PARTITIONS": "16", **settings}).start()
+    try:
+        s3 = s3_client(cluster.endpoints[0], cluster.keys)
+        fill(s3)
+        yield cluster, s3
+        assert cluster.panics() == []
+    finally:
+        print(cluster.log_tails())
+        cluster.stop()
+
+
+def put_back(cluster: Cluster, flag: str) -> None:
+    for process in cluster.processes:
+        process.kill()
+    for node in cluster.nodes:
+        shutil.rmtree(cluster.folder / node.name)
+        (cluster.folder / "backup" / node.name).rename(cluster.folder / node.name)
+        ringfort("cluster", "restore", "--data", cluster.folder / node.name, flag)
+
+
+def recover_as_doctor_says(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.start()
+    for admin in cluster.node_admin:
+        wait_until(lambda admin=admin: http_status(f"http://{admin}/admin/v1/status") == 401, "the admin API", 60)
+    at = ("--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token)
+    words = [it for it in advice(ringfort("doctor", *at, code=1), "unsafe-recover") if it != "--dry-run"]
+    ringfort(*words, *at, "--confirm", cluster.cluster_id)
+    cluster.ensure_all_running()
+    wait_until(cluster.is_whole, "all replicas", 60)
+
+
+@pytest.mark.long
+def test_nodes_that_were_stopped_and_copied_in_turn_come_back(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3) as (cluster, s3):
+        for node in cluster.nodes:
+            node.terminate()
+            copy(tmp_path / node.name, tmp_path / "backup" / node.name)
+            cluster.restart(node)
+        put_back(cluster, "--atomic")
+        recover_as_doctor_says(cluster)
+        check(s3)
+
+
+@pytest.mark.long
+def test_five_nodes_with_a_code_come_back_on_other_addresses(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 5, RINGFORT_CODE="3+2") as (cluster, s3):
+        with overwriting(s3):
+            cluster.admin("backup", "pin", "--for", "1h")
+            for number, node in enumerate(cluster.nodes):
+                s3.delete_object(Bucket="data", Key=f"old/{number}")
+                copy(tmp_path / node.name, tmp_path / "backup" / node.name)
+            cluster.admin("backup", "unpin")
+        put_back(cluster, "--to-pin")
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(5)]
+        for node, listen in zip(cluster.nodes, addresses, strict=True):
+            node.restart_argv = [cluster.binary, "node", "--data", str(tmp_path / node.name), "--listen", listen]
+        for process in cluster.processes:
+            process.restart_argv += ["--peer", ",".join(addresses)]
+        recover_as_doctor_says(cluster)
+        check(s3)
+        wait_until(lambda: {it["address"] for it in cluster.status()["nodes"]} == set(addresses), "the new addresses", 60)
+
+
+@pytest.mark.long
+def test_a_cluster_comes_back_without_its_system_disks(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3, disks=2) as (cluster, s3):
+        s3.put_object(Bucket="data", Key="sealed", Body=b"secret", ServerSideEncryption="AES256")
+        cluster.admin("kms", "export", "--output", tmp_path / "keys")
+        for name in ("authority.key", "authority.crt", "admin-token"):
+            copy(tmp_path / "n1" / name, tmp_path / "kept" / name)
+        for process in cluster.processes:
+            process.kill()
+        cluster.nodes[0].restart_argv += ["--admin-listen", cluster.node_admin[0], *cluster._disks("n1")]
+        for node in cluster.nodes:
+            shutil.rmtree(tmp_path / node.name)
+            words = advice(ringfort(*node.restart_argv[1:], code=2), "cluster restore")
+            assert "authority.key" in ringfort(*words, code=2)
+            shutil.copytree(tmp_path / "kept", tmp_path / node.name, dirs_exist_ok=True)
+            assert "one node at a time" in ringfort(*words, "--disk", tmp_path / f"n{int(node.name[1]) % 3 + 1}-disk0", code=2)
+            assert "is missing" in ringfort(*words[:-2], code=INCOMPLETE)
+            ringfort(*words)
+        recover_as_doctor_says(cluster)
+        cluster.admin("kms", "import", tmp_path / "keys")
+        check(s3, OLD | {"sealed": b"secret"})
+        cluster.join_node("n4")
+        wait_until(lambda: len(cluster.status()["nodes"]) == 4, "a new node", 60)

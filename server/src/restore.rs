@@ -1,0 +1,213 @@
+//! `ringfort cluster restore`: prepares the folders of a stopped node or server that come from a backup, or whose system disk is
+//! lost. It checks all disks before it changes any.
+
+mod own_files;
+
+use crate::failure::Failure;
+use crate::folder::{self, remembered_path};
+use crate::node::{NodeArgs, remembered_disks};
+use crate::server::{self, restored};
+use crate::settings::absolute;
+use ringfort_admin_api::figures::moment;
+use ringfort_control::disk_layout;
+use ringfort_control::file::Secrecy;
+use ringfort_control::layout_store::look_at_layout;
+use ringfort_control::mirror::LayoutCopy;
+use ringfort_engine::disk::os::OsDisk;
+use ringfort_engine::restore::{CopyKind, DiskCopy};
+use ringfort_ring::control::place;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::restore::LEVEL;
+use ringfort_storage_node::folders::{Held, counted_on, look_into};
+use serde::Serialize;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// What a restore has found.
+#[derive(Debug, Serialize)]
+pub struct RestoreReport {
+    /// Whether nothing can be missing from these folders. For an atomic copy, that rests on the operator's word.
+    pub is_whole: bool,
+    /// When the pin that the copy was made under was taken.
+    pub pinned_at_ms: Option<u64>,
+    /// What is known to be missing.
+    pub holes: Vec<String>,
+    /// Whether the process's own files were made anew.
+    pub is_rebuilt: bool,
+    /// Whether it is a lone server, whose next start finishes the restore.
+    pub is_alone: bool,
+}
+
+/// Restores `data` with the disks `named`, or else with those that it remembers. Safe to repeat. Blocks.
+pub fn restore(
+    data: &Path,
+    named: &[PathBuf],
+    kind: CopyKind,
+    may_raise_level: bool,
+) -> Result<RestoreReport, Failure> {
+    let data = &absolute(data)?;
+    let demo_disks = server::disks_of(data)?;
+    let folders = match named {
+        [] if demo_disks.is_empty() => remembered(data)?,
+        [] => demo_disks.clone(),
+        named => named
+            .iter()
+            .map(|it| absolute(it))
+            .collect::<Result<_, _>>()?,
+    };
+    let mut disks = folders.clone();
+    disks.retain(|it| matches!(look_into(it), Held::Disk(_) | Held::Unknown));
+    if disks.is_empty() {
+        let why = "put the copy back first, or name the node's data disks with --disk";
+        return Err(Failure::usage(format!(
+            "{} holds no disk: {why}",
+            folders[0].display()
+        )));
+    }
+    let _lock = folder::open(data)?;
+    let mut homes = restored::copies(&disks);
+    homes.push(data.clone());
+    let layout = newest_layout(&homes, &disks)?;
+    let copies = check_all(&disks, kind)?;
+    let node = own_files::owner(data, &layout, disks.iter().zip(&copies))?;
+    let is_server = restored::is_server(&homes, node);
+    let is_alone = is_server && (layout.nodes.len() == 1 || !demo_disks.is_empty());
+    if is_alone && layout.level < LEVEL && !may_raise_level {
+        return Err(Failure::usage(format!(
+            "a restore raises this store from feature level {} to {}, which older releases cannot run: add --raise-level",
+            layout.level, LEVEL
+        )));
+    }
+    if may_raise_level && !is_alone {
+        return Err(Failure::usage(
+            "--raise-level is for a lone server: for a cluster, give it to `ringfort unsafe-recover --restored`",
+        ));
+    }
+    let is_rebuilt = match is_server {
+        true => restored::rebuild(data, &homes, &layout, node)?,
+        false => own_files::rebuild(data, &layout, node)?,
+    };
+    if demo_disks.is_empty() {
+        let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
+        (kept.data, kept.disk) = (Some(data.clone()), folders);
+        folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
+    }
+    for home in &homes {
+        LayoutCopy::restore(home, &layout).map_err(Failure::start)?;
+    }
+    let demo_nodes = demo_disks
+        .iter()
+        .filter_map(|it| it.parent())
+        .filter(|it| it.is_dir());
+    for folder in demo_nodes.chain([data.as_path()]) {
+        ringfort_control::restored::mark(folder).map_err(Failure::start)?;
+    }
+
+    let own = layout
+        .nodes
+        .iter()
+        .filter(|it| is_alone || it.id == node.id);
+    let expected = own
+        .flat_map(|it| counted_on(Some(&layout), it.id))
+        .map(|it| it.id);
+    let missing = expected.filter(|id| copies.iter().all(|it| it.ids().0 != *id));
+    let mut holes = Vec::from_iter(missing.map(|id| format!(
+        "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
+         --restored --give-up {id}`"
+    )));
+    let pinned_at_ms = copies[0].pinned_at_ms();
+    for (folder, copy) in disks.iter().zip(copies) {
+        let (id, shown) = (copy.ids().0, folder.display());
+        let found = copy.restore(&layout).map_err(|error| {
+            Failure::failed(format!(
+                "{shown}: {error}. Repeat this command before a start"
+            ))
+        })?;
+        holes.extend(found.iter().map(|hole| format!("{shown}/{hole}")));
+        disk_layout::mark_restored(folder, id, &layout).map_err(Failure::start)?;
+    }
+    let is_whole = kind != CopyKind::Live && holes.is_empty();
+    Ok(RestoreReport {
+        is_whole,
+        pinned_at_ms,
+        holes,
+        is_rebuilt,
+        is_alone,
+    })
+}
+
+/// A copy in another place still remembers the disks of its original, which must not be touched.
+fn remembered(data: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
+    let disks = remembered_disks(data)?;
+    match disks.iter().find(|it| !it.starts_with(data)) {
+        Some(outside) if kept.data.as_deref() != Some(data) => Err(Failure::usage(format!(
+            "{} has moved, so {} may be a disk of its original: name the restored folders, a server's with --data and a node's \
+             with --disk",
+            data.display(),
+            outside.display()
+        ))),
+        _ => Ok(disks),
+    }
+}
+
+fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure> {
+    let copies = homes
+        .iter()
+        .map(|it| look_at_layout(it))
+        .chain(disks.iter().map(|it| disk_layout::read(it)));
+    let intact = copies.filter_map(|copy| {
+        copy.inspect_err(|error| tracing::warn!(%error, "skipping a copy of the layout"))
+            .ok()?
+    });
+    intact.max_by_key(place).ok_or_else(|| Failure::usage(
+        "these folders hold no layout: put the file `layout` of any node or gateway into --data. Without one, `ringfort extract` \
+         still reads the objects",
+    ))
+}
+
+/// Locks and reads the disks, side by side.
+fn check_all(disks: &[PathBuf], kind: CopyKind) -> Result<Vec<DiskCopy>, Failure> {
+    let checked: Vec<io::Result<DiskCopy>> = std::thread::scope(|scope| {
+        let threads = Vec::from_iter(
+            disks
+                .iter()
+                .map(|it| scope.spawn(move || DiskCopy::check(Arc::new(OsDisk::open(it)?), kind))),
+        );
+        threads
+            .into_iter()
+            .map(|it| {
+                it.join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            })
+            .collect()
+    });
+    let flag = if kind == CopyKind::Pinned {
+        "--to-pin"
+    } else {
+        "--atomic"
+    };
+    let mut copies: Vec<DiskCopy> = Vec::new();
+    for (folder, copy) in disks.iter().zip(checked) {
+        let refusal = |why: String| {
+            Failure::failed(format!(
+                "{}: {why}. Nothing was changed. Take another backup, or leave out {flag} to save what this one has",
+                folder.display()
+            ))
+        };
+        let copy = copy.map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => refusal(error.to_string()),
+            _ => Failure::failed(format!("{}: {error}", folder.display())),
+        })?;
+        let pinned = copy.pinned_at_ms();
+        if kind == CopyKind::Pinned && copies.iter().any(|it| it.pinned_at_ms() != pinned) {
+            return Err(refusal(format!(
+                "its pin of {} is not that of the other disks",
+                moment(pinned.unwrap_or(0))
+            )));
+        }
+        copies.push(copy);
+    }
+    Ok(copies)
+}

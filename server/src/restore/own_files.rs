@@ -1,0 +1,85 @@
+//! Finds out whose disks these are, and rebuilds that node's folder from the layout and the files that an operator has kept.
+
+use crate::failure::Failure;
+use crate::folder::{self, admin_token, remembered_path};
+use crate::member;
+use crate::node::NodeArgs;
+use crate::{secrets, server};
+use ringfort_control::file::Secrecy;
+use ringfort_control::layout_store::look_at_layout;
+use ringfort_engine::restore::DiskCopy;
+use ringfort_ring::layout::{Layout, NodeEntry};
+use ringfort_wire::authority::Authority;
+use ringfort_wire::identity::Identity;
+use ringfort_wire::message::Role;
+use std::path::{Path, PathBuf};
+
+/// The node that the folder and all disks belong to. Of a server with several nodes, the first.
+pub(super) fn owner<'a, 'd>(
+    data: &Path,
+    layout: &'a Layout,
+    disks: impl Iterator<Item = (&'d PathBuf, &'d DiskCopy)>,
+) -> Result<&'a NodeEntry, Failure> {
+    let has_one_node = server::disks_of(data)?.is_empty();
+    let own_cluster = look_at_layout(data)
+        .ok()
+        .flatten()
+        .map_or(layout.cluster, |it| it.cluster);
+    let mut owner = Identity::load(data)
+        .map_err(Failure::start)?
+        .map(|it| it.name().id);
+    for (folder, copy) in disks {
+        let (disk, cluster) = copy.ids();
+        let node = layout.node_of(disk).map(|it| it.id);
+        owner = owner.or(node);
+        if [own_cluster, layout.cluster] != [cluster; 2]
+            || has_one_node && node.is_some() && node != owner
+        {
+            return Err(Failure::usage(format!(
+                "{} belongs to another node or cluster than the other folders: restore one node at a time",
+                folder.display()
+            )));
+        }
+    }
+    let node = owner.and_then(|id| layout.node(id)).map(|(_, node)| node);
+    node.ok_or_else(|| Failure::usage("these disks were removed from their cluster: `ringfort extract` reads what they still hold"))
+}
+
+/// Returns whether the folder needed it. The membership is written last.
+pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<bool, Failure> {
+    if member::load(data, Role::Node)?.is_some() {
+        return Ok(false);
+    }
+    let authority = Authority::load(data).map_err(Failure::start)?;
+    let (given, path) = (
+        admin_token::chosen_for_new_folder(data)?,
+        folder::admin_token_path(data),
+    );
+    if authority.is_none_or(|it| it.cluster() != layout.cluster)
+        || given.is_none() && !path.exists()
+    {
+        return Err(Failure::usage(format!(
+            "{} lacks the files of node {}: copy this cluster's authority.key, authority.crt and admin-token into it, with mode \
+             0600, and repeat this command. Without them, `ringfort extract` still reads the objects",
+            data.display(),
+            node.name
+        )));
+    }
+    let token = given.map_or_else(|| secrets::read_line(&path), Ok)?;
+    let kept = NodeArgs {
+        name: Some(node.name.clone()),
+        zone: Some(node.zone.clone()),
+        listen: node.address.parse().ok(),
+        advertise: Some(node.address.clone()),
+        ..NodeArgs::default()
+    };
+    folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
+    member::save_id(data, node.id)?;
+    member::become_member(
+        data,
+        node.id,
+        &node.address,
+        ringfort_admin_server::hash_token(&token),
+    )?;
+    Ok(true)
+}

@@ -1,0 +1,231 @@
+//! A pin makes a running disk safe to copy: it closes the newest segment, lists all closed ones, and pauses compaction.
+//!
+//! Those files then neither change nor vanish, and they hold the whole disk as it was. An ended pin keeps its file, because a
+//! copy that deletes nothing would otherwise keep an old pin that seems to be in force.
+
+use crate::Engine;
+use crate::disk::Disk;
+use crate::queue::{QueuedRecord, RecordSource};
+use crate::recovery::io_failure;
+use crate::segment::record_format::Entry;
+use crate::store::Store;
+use crate::types::{CachePolicy, EngineError};
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use ringfort_ring::hlc::Timestamp;
+use ringfort_types::extensions::encode;
+use ringfort_wire::message::{PinState, PinStatus};
+use std::io::{self, IoSlice};
+use tokio::sync::oneshot;
+
+const PIN_NAME: &str = "pin";
+const NEXT_NAME: &str = "pin-next";
+const MAGIC: &[u8] = b"RFPIN001";
+
+/// The content of a disk's file `pin`.
+#[derive(Clone, Debug)]
+pub(crate) struct PinFile {
+    pub(crate) status: PinStatus,
+    pub(crate) horizon: Timestamp,
+    /// In ascending order.
+    pub(crate) segments: Vec<u64>,
+}
+
+#[cfg(test)]
+ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>)]);
+
+impl PinFile {
+    /// `None` if it is missing or damaged: either way, it promises nothing.
+    pub(crate) fn read(disk: &dyn Disk) -> Option<Self> {
+        let file = disk.open(PIN_NAME).ok()?;
+        let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
+        file.read_exact_at(0, &mut bytes).ok()?;
+        let (crc, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let body = (*crc == crc32c::crc32c(body).to_le_bytes()).then_some(body)?;
+        let (status, horizon, segments) = postcard::from_bytes(body).ok()?;
+        Some(Self {
+            status,
+            horizon,
+            segments,
+        })
+    }
+
+    pub(crate) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        let body = encode(&(self.status, self.horizon, &self.segments));
+        let crc = crc32c::crc32c(&body).to_le_bytes();
+        remove_if_there(disk, NEXT_NAME)?;
+        let file = disk.create(NEXT_NAME, 0)?;
+        file.write_all_at(0, &[MAGIC, &crc[..], &body[..]].map(IoSlice::new))?;
+        file.sync()?;
+        disk.rename(NEXT_NAME, PIN_NAME)?;
+        disk.sync_directory()
+    }
+
+    fn remove(disk: &dyn Disk) -> io::Result<()> {
+        remove_if_there(disk, PIN_NAME).and_then(|()| disk.sync_directory())
+    }
+}
+
+pub(crate) fn remove_if_there(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    match disk.remove(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// An open disk's last pin.
+#[derive(Debug)]
+pub(crate) struct PinSlot {
+    /// Held while the pin changes, and while a segment is unlinked.
+    changing: Mutex<()>,
+    status: Mutex<Option<PinStatus>>,
+}
+
+impl PinSlot {
+    pub(crate) fn load(disk: &dyn Disk, names: &[String]) -> Result<Self, EngineError> {
+        let has_file = names.iter().any(|name| name == PIN_NAME);
+        let status = has_file
+            .then(|| PinFile::read(disk))
+            .flatten()
+            .map(|it| it.status);
+        // Once a restored disk has run, a second return to its pin would delete new data.
+        let status = status.filter(|it| it.state != PinState::Restored);
+        if has_file && status.is_none() {
+            PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
+        }
+        Ok(Self {
+            changing: Mutex::new(()),
+            status: Mutex::new(status),
+        })
+    }
+
+    pub(crate) fn held(&self) -> Option<PinStatus> {
+        self.status.lock().filter(|it| it.state == PinState::Held)
+    }
+
+    /// Keeps pins away while a segment is unlinked. Fails if one has come since compaction began its step.
+    pub(crate) fn exclude(&self) -> Result<MutexGuard<'_, ()>, EngineError> {
+        let changing = self.changing.lock();
+        match self.held() {
+            None => Ok(changing),
+            Some(_) => Err(io_failure("unlink a segment")(io::Error::other(
+                "it is pinned",
+            ))),
+        }
+    }
+}
+
+impl Store {
+    /// Gives the pin the state that `next` chooses, if any. Returns what it was.
+    fn end_pin(
+        &self,
+        next: impl Fn(PinStatus) -> Option<PinState>,
+    ) -> Result<Option<PinStatus>, EngineError> {
+        let _changing = self.pin.changing.lock();
+        let was = *self.pin.status.lock();
+        if let Some(mut status) = was
+            && let Some(state) = next(status)
+        {
+            status.state = state;
+            let ended = PinFile {
+                status,
+                horizon: Timestamp::ZERO,
+                segments: Vec::new(),
+            };
+            // A full disk must get rid of its pin too.
+            let written = ended
+                .write(&*self.disk)
+                .or_else(|_| PinFile::remove(&*self.disk));
+            written.map_err(io_failure("end a pin"))?;
+            *self.pin.status.lock() = Some(status);
+            tracing::info!(disk = %self.disk_id, ?state, "a backup's pin has ended");
+        }
+        Ok(was)
+    }
+}
+
+impl Engine {
+    /// Pins all that the disk has acknowledged, unless a pin is in force. Returns the one that is in force now.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`, `Io`.
+    pub async fn pin(&self, at_ms: u64, until_ms: u64) -> Result<PinStatus, EngineError> {
+        if self.is_full() {
+            return Err(EngineError::Full);
+        }
+        self.on_a_thread(move |inner| {
+            let store = &inner.store;
+            let _changing = store.pin.changing.lock();
+            if let Some(held) = store.pin.held() {
+                return Ok(held);
+            }
+            let (done, mut closed) = oneshot::channel();
+            inner.queue.push(QueuedRecord {
+                entry: Entry::EndMarker,
+                first: Bytes::new(),
+                second: Bytes::new(),
+                origin: RecordSource::Submitted,
+                caching: CachePolicy::Keep,
+                done: Some(done),
+            });
+            while inner.step() {}
+            let closed = match store.options.is_driven_by_caller {
+                true => closed.try_recv().ok(),
+                false => closed.blocking_recv().ok(),
+            };
+            closed.ok_or_else(crate::stopped)??;
+            let mut segments: Vec<u64> = store.state.read().segments.keys().copied().collect();
+            segments.pop();
+            // Or a start after a crash would rewrite the last end marker.
+            store.anchor_past(segments.last().copied().unwrap_or(0))?;
+            let status = PinStatus {
+                at_ms,
+                until_ms,
+                state: PinState::Held,
+            };
+            let horizon = store.anchor.lock().facts.horizon;
+            let pin = PinFile {
+                status,
+                horizon,
+                segments,
+            };
+            pin.write(&*store.disk).map_err(io_failure("write a pin"))?;
+            *store.pin.status.lock() = Some(status);
+            Ok(status)
+        })
+        .await
+    }
+
+    /// Ends a pin whose time is over, or whose disk has reached its reserve. Returns the last pin.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub async fn check_pin(&self, now_ms: u64) -> Result<Option<PinStatus>, EngineError> {
+        let is_full = self.is_full();
+        let next = move |pin: PinStatus| match pin.state {
+            PinState::Held if now_ms >= pin.until_ms => Some(PinState::Expired),
+            PinState::Held if is_full => Some(PinState::Broken),
+            _ => None,
+        };
+        if self.inner.store.pin.held().and_then(next).is_some() {
+            self.on_a_thread(move |inner| inner.store.end_pin(next))
+                .await?;
+        }
+        Ok(*self.inner.store.pin.status.lock())
+    }
+
+    /// Ends the pin. Returns what it was until now.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub async fn unpin(&self, now_ms: u64) -> Result<Option<PinStatus>, EngineError> {
+        self.check_pin(now_ms).await?;
+        let next = |pin: PinStatus| match pin.state {
+            PinState::Held => Some(PinState::Released),
+            PinState::Expired | PinState::Broken => Some(PinState::Dismissed),
+            _ => None,
+        };
+        self.on_a_thread(move |inner| inner.store.end_pin(next))
+            .await
+    }
+}

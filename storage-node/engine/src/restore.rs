@@ -1,0 +1,289 @@
+//! Turns a copy of a disk into a log that an ordinary start accepts.
+//!
+//! The files of a running disk are copied at different times, so its index and its anchor may not match its segments. The index
+//! is dropped, holes are padded with records that say nothing, and a last segment ends the disk's identities: it has forgotten
+//! what it said, and must not vote.
+
+use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
+use crate::disk::Disk;
+use crate::index::redb_index::INDEX_NAME;
+use crate::pin::{PinFile, remove_if_there};
+use crate::salvage::LogReader;
+use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
+use crate::segment::location::Position;
+use crate::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, encode, number};
+use crate::segment::scan::{ScanItem, Scanner};
+use crate::segment::writer::write_end_marker;
+use crate::store::DOUBT_NAME;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_wire::message::PinState;
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// What a fact's record takes.
+const FACT_LEN: usize = 2 * HEAD_LEN;
+
+/// How a copy was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    /// File by file, while the disk ran. Anything may be missing.
+    Live,
+    /// Like that, under a pin. The disk returns to the moment of the pin.
+    Pinned,
+    /// At one moment, or while the disk was stopped. It needs no repair.
+    Atomic,
+}
+
+/// A copy that has been read, and not changed yet. All methods block.
+#[derive(Debug)]
+pub struct DiskCopy {
+    disk: Arc<dyn Disk>,
+    log: LogReader,
+    kind: CopyKind,
+    pin: Option<PinFile>,
+    holes: Vec<String>,
+    /// By segment: ranges to pad, and where an end marker is missing.
+    gaps: Vec<(u64, Range<u64>)>,
+    open_ends: Vec<(u64, u64)>,
+    last_sequence: u64,
+    newest_row: Timestamp,
+}
+
+impl DiskCopy {
+    /// Checks every record that is to be kept, unless the copy is atomic.
+    ///
+    /// # Errors
+    /// `InvalidData` if it is not a whole copy of that kind; any system error.
+    pub fn check(disk: Arc<dyn Disk>, kind: CopyKind) -> io::Result<Self> {
+        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
+        let log = LogReader::open(Arc::clone(&disk))?
+            .ok_or_else(|| io::Error::other("it holds no disk"))?;
+        let pin = PinFile::read(&*disk)
+            .filter(|it| matches!(it.status.state, PinState::Held | PinState::Restored));
+        let there = log.segments();
+        let (kept, missing): (Vec<u64>, Vec<u64>) = match (kind, &pin) {
+            (CopyKind::Pinned, Some(pin)) => pin
+                .segments
+                .iter()
+                .copied()
+                .partition(|it| there.binary_search(it).is_ok()),
+            (CopyKind::Pinned, None) => {
+                return Err(invalid(
+                    "no pin was in force when it was copied, or it has run since its restore",
+                ));
+            }
+            (CopyKind::Atomic, _) if log.synced().is_none() => {
+                return Err(invalid("its anchor is missing or damaged"));
+            }
+            // Only an index can tell. A live copy is not whole either way, and a start checks an atomic one again.
+            _ => (there, log.missing_segments().unwrap_or_default()),
+        };
+        let mut copy = Self {
+            disk,
+            log,
+            kind,
+            pin,
+            holes: Vec::from_iter(
+                missing
+                    .iter()
+                    .map(|it| format!("{} is missing", segment_name(*it))),
+            ),
+            gaps: Vec::new(),
+            open_ends: Vec::new(),
+            last_sequence: 0,
+            newest_row: Timestamp::ZERO,
+        };
+        if kind != CopyKind::Atomic {
+            kept.into_iter().try_for_each(|it| copy.scan(it))?;
+        }
+        match copy.holes.first() {
+            Some(hole) if kind != CopyKind::Live => Err(invalid(hole)),
+            _ => Ok(copy),
+        }
+    }
+
+    /// The disk and its cluster.
+    #[must_use]
+    pub fn ids(&self) -> (DiskId, ClusterId) {
+        self.log.ids()
+    }
+
+    /// When the pin that it was copied under was taken.
+    #[must_use]
+    pub fn pinned_at_ms(&self) -> Option<u64> {
+        self.pin.as_ref().map(|it| it.status.at_ms)
+    }
+
+    fn segment(&self, number: u64) -> io::Result<SegmentFile> {
+        SegmentFile::open(self.disk.open(&segment_name(number))?, self.ids(), number)
+    }
+
+    fn scan(&mut self, number: u64) -> io::Result<()> {
+        let (segment, name) = (self.segment(number)?, segment_name(number));
+        self.last_sequence = self.last_sequence.max(segment.first_sequence);
+        let mut scanner = Scanner::new(&segment, 0, true)?;
+        let (mut good_to, mut is_bad) = (HEADER_LEN, false);
+        while let Some(found) = scanner.next()? {
+            match found {
+                ScanItem::Record(record) if record.is_payload_good => {
+                    let at = record.location.position.offset;
+                    if std::mem::take(&mut is_bad) {
+                        self.holes
+                            .push(format!("{name} is damaged from byte {good_to} to {at}"));
+                        self.gaps.push((number, good_to..at));
+                    }
+                    good_to = at + record.location.record_len();
+                    self.last_sequence = self.last_sequence.max(record.head.sequence);
+                    if let Entry::Row { ballot, .. } = record.entry {
+                        self.newest_row = self.newest_row.max(ballot.time);
+                    }
+                }
+                ScanItem::Record(_) | ScanItem::Bad { .. } => is_bad = true,
+                ScanItem::End {
+                    is_closed: true, ..
+                } if !is_bad => {}
+                ScanItem::End { .. } => {
+                    let end = Position {
+                        segment: number,
+                        offset: good_to.next_multiple_of(COMMIT_ALIGN),
+                    };
+                    if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it)
+                    {
+                        self.holes
+                            .push(format!("{name} breaks off at byte {good_to}"));
+                    }
+                    self.open_ends.push((number, good_to));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Repairs it, and returns its holes. `layout` is the newest that the disk can have known. After an interruption, the disk
+    /// does not open until this has been repeated.
+    ///
+    /// # Errors
+    /// Any system error.
+    pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
+        let disk = &*self.disk;
+        if let Some(mut pin) = self.pin.clone() {
+            // Padding hides a hole from the next check.
+            let mut mended = self
+                .gaps
+                .iter()
+                .map(|it| it.0)
+                .chain(self.open_ends.iter().map(|it| it.0));
+            pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
+                true => PinState::Dismissed,
+                false => PinState::Restored,
+            };
+            pin.write(disk)?;
+        }
+        if self.kind == CopyKind::Atomic {
+            // An index on another device is lost, or of another moment.
+            if !disk.list()?.iter().any(|name| name == INDEX_NAME) {
+                forget_index(disk)?;
+            }
+            return Ok(self.holes);
+        }
+        let anchor = Anchor::open(disk).ok().flatten();
+        let mut horizon = anchor.map_or(self.newest_row, |it| it.facts.horizon);
+        remove_if_there(disk, ANCHOR_NAME)?;
+        disk.sync_directory()?;
+        forget_index(disk)?;
+        let there = self.log.segments();
+        if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
+            horizon = pin.horizon;
+            // Older ones too: a copy that deletes nothing keeps what compaction has removed.
+            for number in there
+                .iter()
+                .filter(|it| pin.segments.binary_search(it).is_err())
+            {
+                disk.remove(&segment_name(*number))?;
+            }
+        }
+        for (number, gap) in &self.gaps {
+            let nothing = (FactKey::Floor(PartitionId(0)), 0);
+            write_facts(
+                &self.segment(*number)?,
+                gap.clone(),
+                std::iter::repeat(nothing),
+            )?;
+        }
+        for (number, end) in &self.open_ends {
+            write_end_marker(&self.segment(*number)?, *end, 0, Position::default())?;
+        }
+        let previous = there.last().copied().unwrap_or(0);
+        let last = SegmentFile::create(
+            disk,
+            self.ids(),
+            (previous + 1, self.last_sequence + 1, previous),
+            0,
+        )?;
+        let lost = (0..layout.partition_count())
+            .map(|it| (FactKey::Lost(PartitionId(it)), layout.version + 1));
+        let offset = HEADER_LEN + (lost.len() * FACT_LEN) as u64;
+        write_facts(&last, HEADER_LEN..offset, lost)?;
+        let (disk_id, cluster) = self.ids();
+        let synced = Position {
+            offset,
+            ..last.begin()
+        };
+        Anchor::create(
+            disk,
+            AnchorFacts {
+                counter: 0,
+                disk_id,
+                cluster,
+                horizon,
+                synced,
+            },
+        )?;
+        Ok(self.holes)
+    }
+}
+
+/// Pages of different checkpoints would pass their checksums.
+fn forget_index(disk: &dyn Disk) -> io::Result<()> {
+    for name in [INDEX_NAME, DOUBT_NAME, "inventory", "inventory.copy"] {
+        remove_if_there(disk, name)?;
+    }
+    disk.create(DOUBT_NAME, 0)?;
+    disk.sync_directory()
+}
+
+/// Durably fills a range with facts; the last one is stretched to its end. A range too short for one is the padding of a commit.
+fn write_facts(
+    segment: &SegmentFile,
+    range: Range<u64>,
+    facts: impl Iterator<Item = (FactKey, u64)>,
+) -> io::Result<()> {
+    let len = usize::try_from(range.end - range.start).map_err(io::Error::other)?;
+    let mut bytes = Vec::with_capacity(len);
+    for (key, value) in facts.take(len / FACT_LEN) {
+        let entry = Entry::Fact {
+            key,
+            value: number(value),
+        };
+        let left = len - bytes.len();
+        let mut fields = entry.encode_fields();
+        fields.resize(
+            if left < 2 * FACT_LEN { left } else { FACT_LEN } - HEAD_LEN,
+            0,
+        );
+        let head = (segment.first_sequence, false, Position::default());
+        let record = encode(&segment.salt, &entry, &fields, head, (&[], &[]));
+        bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);
+    }
+    bytes.resize(len, 0);
+    segment
+        .file
+        .write_all_at(range.start, &[IoSlice::new(&bytes)])?;
+    segment.file.sync()
+}
+
+#[cfg(test)]
+mod tests;
