@@ -150,6 +150,25 @@ def test_a_pin_outlasts_a_restart_but_not_its_time(store_in: Callable[..., Store
 
 
 @pytest.mark.long
+def test_what_moves_after_the_pin_comes_back_from_its_old_disk(tmp_path: Path) -> None:
+    store, restored = (Store(tmp_path, disks, ("--partitions", "16")) for disks in ("ab", "cd"))
+    try:
+        fill(store.start().s3())
+        store.ringfort("backup", "pin", "--for", "1h")
+        drained = store.ringfort("status")["nodes"][0]["disks"][1]["id"]
+        store.ringfort("layout", "apply", "--yes", "--drain", drained)
+        wait_until(lambda: store.ringfort("status", codes=(0, 1))["nodes"][0]["disks"][1]["rows"] == 0, "an empty disk", 120)
+        for source, to in zip(store.disks, restored.disks, strict=True):
+            copy(source, to)
+        store.ringfort("backup", "unpin")
+        restore(restored, "--to-pin")
+        check(restored.start().s3())
+    finally:
+        store.process.kill()
+        restored.process.kill()
+
+
+@pytest.mark.long
 def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store]) -> None:
     store, restored = store_in("live").start(), store_in("copy")
     fill(store.s3())

@@ -10,13 +10,13 @@ use crate::server::{self, restored};
 use crate::settings::absolute;
 use ringfort_admin_api::figures::moment;
 use ringfort_control::disk_layout;
-use ringfort_control::file::Secrecy;
+use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::control::place;
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
 use ringfort_ring::restore::LEVEL;
 use ringfort_storage_node::folders::{Held, counted_on, look_into};
 use serde::Serialize;
@@ -116,9 +116,21 @@ pub fn restore(
         "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
          --restored --give-up {id}`"
     )));
+    let then = copies[0]
+        .pinned_layout()
+        .map_or(&[][..], |it| &it.disks[..]);
+    let is_used = |disk: &DiskEntry| disk.standing != DiskStanding::Out;
+    let left = then
+        .iter()
+        .filter(|it| is_used(it) && !layout.disk(it.id).is_some_and(|now| is_used(now.1)));
+    holes.extend(left.map(|it| format!("disk {} left the cluster after the pin", it.id)));
     let pinned_at_ms = copies[0].pinned_at_ms();
     for (folder, copy) in disks.iter().zip(copies) {
         let (id, shown) = (copy.ids().0, folder.display());
+        if let Some(then) = copy.pinned_layout() {
+            file::create_folder(&folder.join(disk_layout::FOLDER)).map_err(Failure::start)?;
+            disk_layout::write(folder, then).map_err(Failure::start)?;
+        }
         let found = copy.restore(&layout).map_err(|error| {
             Failure::failed(format!(
                 "{shown}: {error}. Repeat this command before a start"

@@ -123,6 +123,7 @@ fn is_full_replica(facts: &PartitionFacts) -> bool {
     let joined = facts.joined;
     let is_placed = joined == Epoch(1)
         || begins_empty(joined)
+        || ringfort_ring::restore::merges(joined)
         || begins_empty(Epoch(joined.0.saturating_add(1)));
     joined > Epoch(0) && !facts.is_lost() && (is_placed || facts.synced >= joined)
 }

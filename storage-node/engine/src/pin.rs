@@ -13,6 +13,7 @@ use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::extensions::encode;
 use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
@@ -29,10 +30,11 @@ pub(crate) struct PinFile {
     pub(crate) horizon: Timestamp,
     /// In ascending order.
     pub(crate) segments: Vec<u64>,
+    pub(crate) layout: Option<Layout>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>)]);
+ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>, Option<Layout>)]);
 
 impl PinFile {
     /// `None` if it is missing or damaged: either way, it promises nothing.
@@ -42,16 +44,17 @@ impl PinFile {
         file.read_exact_at(0, &mut bytes).ok()?;
         let (crc, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let body = (*crc == crc32c::crc32c(body).to_le_bytes()).then_some(body)?;
-        let (status, horizon, segments) = postcard::from_bytes(body).ok()?;
+        let (status, horizon, segments, layout) = postcard::from_bytes(body).ok()?;
         Some(Self {
             status,
             horizon,
             segments,
+            layout,
         })
     }
 
     pub(crate) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        let body = encode(&(self.status, self.horizon, &self.segments));
+        let body = encode(&(self.status, self.horizon, &self.segments, &self.layout));
         let crc = crc32c::crc32c(&body).to_le_bytes();
         remove_if_there(disk, NEXT_NAME)?;
         let file = disk.create(NEXT_NAME, 0)?;
@@ -131,6 +134,7 @@ impl Store {
                 status,
                 horizon: Timestamp::ZERO,
                 segments: Vec::new(),
+                layout: None,
             };
             // A full disk must get rid of its pin too.
             let written = ended
@@ -149,7 +153,12 @@ impl Engine {
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
-    pub async fn pin(&self, at_ms: u64, until_ms: u64) -> Result<PinStatus, EngineError> {
+    pub async fn pin(
+        &self,
+        at_ms: u64,
+        until_ms: u64,
+        layout: Option<Layout>,
+    ) -> Result<PinStatus, EngineError> {
         if self.is_full() {
             return Err(EngineError::Full);
         }
@@ -178,7 +187,9 @@ impl Engine {
             segments.pop();
             // Or a start after a crash would rewrite the last end marker.
             store.anchor_past(segments.last().copied().unwrap_or(0))?;
+            let disks = layout.iter().flat_map(|it| &it.disks);
             let status = PinStatus {
+                disks: disks.filter(|it| it.standing != DiskStanding::Out).count() as u64,
                 at_ms,
                 until_ms,
                 state: PinState::Held,
@@ -188,6 +199,7 @@ impl Engine {
                 status,
                 horizon,
                 segments,
+                layout,
             };
             pin.write(&*store.disk).map_err(io_failure("write a pin"))?;
             *store.pin.status.lock() = Some(status);

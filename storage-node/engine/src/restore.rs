@@ -117,6 +117,13 @@ impl DiskCopy {
         self.pin.as_ref().map(|it| it.status.at_ms)
     }
 
+    /// The layout of the moment that it returns to. Its other files may tell of later moves.
+    #[must_use]
+    pub fn pinned_layout(&self) -> Option<&Layout> {
+        let pin = self.pin.as_ref().filter(|_| self.kind == CopyKind::Pinned);
+        pin?.layout.as_ref()
+    }
+
     fn segment(&self, number: u64) -> io::Result<SegmentFile> {
         SegmentFile::open(self.disk.open(&segment_name(number))?, self.ids(), number)
     }

@@ -51,7 +51,12 @@ pub(crate) async fn release(
         let why = "no disk that answers is pinned: run `ringfort backup pin` before a copy";
         ApiError::new(StatusCode::CONFLICT, "Refused", why)
     })?;
-    Ok(report(&disks, newest.at_ms, newest.until_ms))
+    let mut report = report(&disks, newest.at_ms, newest.until_ms);
+    if newest.disks > disks.len() as u64 {
+        let why = "a disk has left the cluster since the pin";
+        report.problems.push(why.to_owned());
+    }
+    Ok(report)
 }
 
 fn pins(disks: &[DiskPin]) -> impl Iterator<Item = PinStatus> {

@@ -39,6 +39,8 @@ pub struct PinStatus {
     pub at_ms: u64,
     /// When it expires, by the node's clock.
     pub until_ms: u64,
+    /// How many disks the cluster used then.
+    pub disks: u64,
     /// What has become of it.
     pub state: PinState,
 }

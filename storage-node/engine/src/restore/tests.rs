@@ -81,7 +81,7 @@ fn pinned() -> (SimulatedDisk, Engine) {
     let disk = SimulatedDisk::new(1);
     let engine = testing::create(&disk);
     write_rows(&engine, 0..ROWS);
-    now(engine.pin(1, UNTIL_MS));
+    now(engine.pin(1, UNTIL_MS, None));
     (disk, engine)
 }
 
@@ -153,8 +153,8 @@ fn a_pin_ends_with_its_time_or_at_the_reserve_and_a_restart_remembers() {
     ] {
         let disk = SimulatedDisk::new(1);
         let engine = testing::create_with_reserve(&disk, 1 << 20);
-        now(engine.pin(1, UNTIL_MS));
-        assert_eq!(now(engine.pin(2, UNTIL_MS)).at_ms, 1);
+        now(engine.pin(1, UNTIL_MS, None));
+        assert_eq!(now(engine.pin(2, UNTIL_MS, None)).at_ms, 1);
         disk.set_capacity(Some(disk.used_bytes() + room));
         assert_eq!(engine.free_bytes_now(), room);
         now(engine.check_pin(now_ms));

@@ -11,7 +11,11 @@ pub(super) async fn answer(node: &Node, request: PinRequest) -> PinReply {
         let pin = match request {
             PinRequest::Show => engine.check_pin(now_ms).await,
             PinRequest::Take { at_ms, for_ms } => engine
-                .pin(at_ms, now_ms.saturating_add(for_ms))
+                .pin(
+                    at_ms,
+                    now_ms.saturating_add(for_ms),
+                    node.layout().as_deref().cloned(),
+                )
                 .await
                 .map(Some),
             PinRequest::Release => engine.unpin(now_ms).await,

@@ -25,6 +25,7 @@ fn pin(state: PinState) -> PinStatus {
     PinStatus {
         at_ms: 1,
         until_ms: 2,
+        disks: 3,
         state,
     }
 }
