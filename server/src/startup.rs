@@ -1,10 +1,12 @@
 //! The life of every process, from its settings to its exit code. [`run`] is the sequence; a [`ProcessKind`] supplies the steps in
 //! which servers, nodes and gateways differ.
 
+mod crashes;
 pub(crate) mod nodes;
 mod plan;
 mod process;
 mod setup;
+mod surroundings;
 
 pub(crate) use plan::Plan;
 pub(crate) use process::{Parts, Process};
@@ -31,12 +33,13 @@ pub(crate) async fn run<K: ProcessKind>(
     }
 
     let mut signals = Signals::install()?;
-    let (_lock, folder) = kind.open_folder(&mut plan).await?;
+    let (lock, folder) = kind.open_folder(&mut plan).await?;
     // From here on the admin port says what the process waits for, and the other ports turn clients away.
     let mut process = Process::listen(plan, K::FIRST_WAIT).await?;
     let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
         return Ok(ExitCode::SUCCESS);
     };
+    let starts = crashes::Starts::record(lock, &process.plan.data, parts.gateway.coordinator());
     process.start_jobs(&parts);
     let admin_routes = process.start_admin_api(&parts);
     let prepare = async {
@@ -48,9 +51,10 @@ pub(crate) async fn run<K: ProcessKind>(
     };
     tokio::select! {
         biased;
-        done = prepare => done?,
+        done = prepare => done.inspect_err(|_| starts.forget())?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
+            starts.forget();
             return Ok(ExitCode::SUCCESS);
         }
     }
@@ -61,6 +65,7 @@ pub(crate) async fn run<K: ProcessKind>(
     let name = signals.next().await;
     tracing::info!(signal = name, "stopping");
     parts.gateway.begin_drain();
+    starts.forget();
     let options = process.plan.drain;
     Ok(drain(signals, options, process.stop(&mut parts, s3)).await)
 }

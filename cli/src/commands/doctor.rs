@@ -6,8 +6,9 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::claim::{Claim, ClaimState};
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::doctor::{SECOND_LOOK, conclude, confirmed};
+use ringfort_admin_api::doctor::{SECOND_LOOK, conclude, confirmed, with_own_clock};
 use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
+use ringfort_wire::environment::Environment;
 use std::process::ExitCode;
 
 /// A healthy store's report has at most so many lines, unless it is verbose.
@@ -30,6 +31,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     if report.findings.iter().any(|finding| finding.may_pass) {
         report = look_again(&client, &report).await?;
     }
+    let report = with_own_clock(report, Environment::os().now_ms());
     args.admin.print(&report, |report| match args.verbose {
         true => print_verbose(report),
         false => print_lines(&brief(report)),

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimKind {
-    /// Every partition has a quorum and takes writes.
+    /// Clients are served.
     Serving,
     /// Every version's body is intact.
     Readable,

@@ -19,10 +19,12 @@ mod kms;
 mod kms_risks;
 mod log;
 mod nodes;
+mod processes;
 mod redundancy;
 mod replication;
 mod restore;
 mod roles;
+mod serving;
 mod site;
 mod snapshots;
 mod tiers;
@@ -31,6 +33,7 @@ mod verdict;
 pub(crate) use cluster::quorum_obstacle;
 pub use log::LOG_JOB;
 pub(crate) use nodes::COMES_BACK_IN;
+pub use serving::with_own_clock;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};
@@ -44,6 +47,8 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     foreign::look,
     nodes::moving,
     cluster::look,
+    serving::look,
+    processes::look,
     damage::look,
     codes::look,
     nodes::look,
@@ -68,6 +73,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
 /// Who states claims.
 const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     damage::claims,
+    serving::claims,
     cluster::claims,
     redundancy::claims,
     site::claims,

@@ -44,6 +44,7 @@ const QUORUM: &[FindingCode] = &[PartitionsWithoutQuorum, RestorePending, Restor
 const NODE_DOWN: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance];
 const NODE_AWAY: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance, NodeMissed];
 const DISK_DEAD: &[FindingCode] = &[DiskClosed, DiskOut, ClassLost];
+const FAIL_REQUESTS: &[FindingCode] = &[WritesRefused, KmsKeyUnavailable, TierFailing, VersionsLost];
 const SITE_STUCK: &[FindingCode] = &[SiteFailing, SiteRolledBack];
 
 impl FindingCode {
@@ -105,6 +106,19 @@ findings! {
     PerhapsDeleted = "perhaps-deleted", Serving, [], "List them with `ringfort unsafe-recover --restored`.";
     /// Too many disks of some partitions are full, so writes get 503.
     WritesRefused = "writes-refused", Serving, [Any(&[DiskFull])], "Delete objects, or add a disk or a node.";
+    /// No process serves S3.
+    S3NotServed = "s3-not-served", Serving, [Any(QUORUM), Any(&[GatewaySilent]), Any(NODE_DOWN)],
+        "Start a gateway, or restart a node with `--s3-listen`.";
+    /// A process keeps failing its own test of S3.
+    ProbeFailing = "probe-failing", Serving, [SameSubject(&[CertificateInvalid, NodeCutOff]), Any(QUORUM), Any(&[ClocksAstray])],
+        "Read its log, and check its network. If that shows nothing, restart it.";
+    /// Clients' requests keep failing with 500 or 503.
+    RequestsFailing = "requests-failing", Serving, [SameSubject(&[ProbeFailing]), Any(QUORUM), Any(FAIL_REQUESTS)],
+        "Remove the cause that it quotes. The log of that process names the requests.";
+    /// A TLS certificate has expired, or is not valid yet.
+    CertificateInvalid = "certificate-invalid", Serving, [SameSubject(&[ClockWrong])], "Renew it. The process reloads its files.";
+    /// A clock is so far off that signatures are refused.
+    ClockWrong = "clock-wrong", Serving, [], "Set it, and synchronise it with time servers.";
 
     /// Some versions have too few intact replicas or fragments.
     VersionsLost = "versions-lost", Readable, [], "`ringfort damage list` names them. Restore them, or run `ringfort damage accept`.";
@@ -169,7 +183,8 @@ findings! {
     /// A scrub has found damage, and has not repaired it.
     RotUnmended = "rot-unmended", Redundant, [Named(&[VersionsLost])], "Run `ringfort scrub` while all nodes are up.";
     /// A disk takes no writes.
-    DiskClosed = "disk-closed", Redundant, [], "Check the device and its mount, and restart the node. Replace the disk if it is broken.";
+    DiskClosed = "disk-closed", Redundant, [Named(&[FolderUnwritable, ControlWithoutMajority])],
+        "Do what the finding says: the disk may be intact, or hold the last copy of some data.";
     /// A disk was taken out, and gets no new data.
     DiskOut = "disk-out", Redundant, [], "Replace it. Keep the old one until `ringfort status` says `replicated YES`.";
     /// A disk was replaced or lost.
@@ -271,6 +286,8 @@ findings! {
 
     /// A job keeps failing at one item, or hangs.
     JobStalled = "job-stalled", Jobs, [Feature, Failure], "Remove the cause. If the job hangs, restart its process.";
+    /// A job of one process keeps failing, or panics.
+    JobFailing = "job-failing", Jobs, [SameSubject(&[FolderUnwritable]), Outage], "Remove the cause that `ringfort jobs --errors` shows.";
     /// A clone is being filled, and is read-only until then.
     CloneRunning = "clone-running", Jobs, [], "Wait.";
     /// A clone cannot go on.
@@ -285,11 +302,23 @@ findings! {
         "Start it. If it is lost for good, run `ringfort layout apply --out`.";
     /// A node was taken out.
     NodeOut = "node-out", Cluster, [Named(QUORUM), SameSubject(&[AddressOfAnotherCluster])],
-        "Start it, and it comes back in. If it is lost for good, remove or replace it.";
+        "Start it, and it comes back in. If it is lost for good, or a recovery gave it up, remove or replace it.";
     /// A node is in maintenance, so its data is not rebuilt elsewhere.
     NodeInMaintenance = "node-in-maintenance", Cluster, [Named(QUORUM)], "When you have finished, run `ringfort layout apply --in`.";
     /// A node answers this process, but not other nodes.
-    NodeMissed = "node-missed", Cluster, [], "Check the network between the nodes.";
+    NodeMissed = "node-missed", Cluster, [Any(&[NodeCutOff])], "Check the network between the nodes.";
+    /// A node of the control set answers, but cannot call most of the others.
+    NodeCutOff = "node-cut-off", Cluster, [], "Check its firewall and its name servers.";
+    /// A node was started again after its removal.
+    RemovedNodeRunning = "removed-node-running", Cluster, [], "Stop it. To use it again, empty its folders and join with a new token.";
+    /// A gateway has fallen silent in the last ten minutes, without stopping.
+    GatewaySilent = "gateway-silent", Cluster, [Any(QUORUM)], "Start it, or check its network.";
+    /// A process has crashed at least three times in the last hour.
+    ProcessCrashing = "process-crashing", Cluster, [], "Read its log and the kernel's, and check its memory limit.";
+    /// A `--data` folder is full or read-only, or a folder has no free inodes.
+    FolderUnwritable = "folder-unwritable", Cluster, [Named(&[DiskFull, DiskClosed])], "Make room on its file system, or mount it for writing.";
+    /// A TLS certificate expires within two weeks.
+    CertificateExpiring = "certificate-expiring", Cluster, [], "Renew it.";
     /// A node is back, and is being watched.
     NodeReturning = "node-returning", Cluster, [], "Wait.";
     /// A node has gone down at least three times recently.
@@ -324,7 +353,7 @@ findings! {
     /// Processes run different releases.
     ReleasesMixed = "releases-mixed", Cluster, [], "Finish the upgrade.";
     /// Clocks differ by more than half of what is allowed.
-    ClocksAstray = "clocks-astray", Cluster, [], "Synchronise all machines with the same time servers.";
+    ClocksAstray = "clocks-astray", Cluster, [Any(&[ClockWrong])], "Synchronise all machines with the same time servers.";
     /// A clock was more than a minute ahead, or is behind now.
     HorizonAhead = "horizon-ahead", Cluster, [], "Check the date on all machines.";
     /// Deleted rows are kept, because a replica was away.

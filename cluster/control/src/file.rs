@@ -12,7 +12,7 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 const MAGIC: [u8; 4] = *b"RFCF";
@@ -262,7 +262,18 @@ pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
 /// Exclusive use of a folder by this process, until it is dropped.
 #[derive(Debug)]
 pub struct FolderLock {
-    _file: File,
+    file: File,
+}
+
+impl FolderLock {
+    /// Leaves a note in the lock's file for its next holder. A power cut may lose it.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn set_note(&self, note: &str) -> io::Result<()> {
+        self.file.write_all_at(note.as_bytes(), 0)?;
+        self.file.set_len(note.len() as u64)
+    }
 }
 
 /// Locks a folder for this process.
@@ -284,7 +295,7 @@ pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
         .open(&path)
         .map_err(io_error("open", &path))?;
     match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(FolderLock { _file: file })),
+        Ok(()) => Ok(Some(FolderLock { file })),
         Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
         Err(error) => Err(io_error("lock", &path)(error.into())),
     }

@@ -21,7 +21,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    JoinReply, JoinRequest, ReleasesReply, Request, Response, StoreKeysReply,
+    JoinReply, JoinRequest, ReleasesReply, Request, Response, Role, StoreKeysReply,
 };
 use ringfort_wire::release::Release;
 use ringfort_wire::transport::{BoxFuture, ConnectedMember, Peer, Service};
@@ -68,6 +68,8 @@ pub struct ControlService {
     control: Option<ControlDoor>,
     keyring: Option<Arc<Keyring>>,
     callers: Callers,
+    /// Those that have connected after their revocation.
+    revoked: Callers,
     threads: FileThreads,
 }
 
@@ -88,6 +90,7 @@ impl ControlService {
             control: None,
             keyring: None,
             callers: Callers::default(),
+revoked: Callers::default(),
             threads: FileThreads::default(),
         }
     }
@@ -254,12 +257,25 @@ impl Service for ControlService {
                 };
                 Box::pin(async { Ok((Response::Releases(reply), Payload::new())) })
             }
+            (request @ Request::ListProcesses(_), _) => {
+                let mut removed = self.revoked.list(Instant::now());
+                removed.retain(|it| it.role == Role::Node && it.left_s_ago.is_none());
+                let answer = self.inner.handle(peer, request, payload);
+                Box::pin(async move {
+                    let mut answer = answer.await?;
+                    if let Response::ListProcesses(reply) = &mut answer.0 {
+                        reply.own.removed_callers = removed.into_iter().map(|it| it.address).collect();
+                    }
+                    Ok(answer)
+                })
+            }
             (request, _) => self.inner.handle(peer, request, payload),
         }
     }
 
     fn note_connection(&self, caller: &ConnectedMember, is_there: bool) {
         self.callers.note(caller, is_there, Instant::now());
+if self.is_revoked(caller.name.id) { self.revoked.note(caller, is_there, Instant::now()); }
     }
 }
 

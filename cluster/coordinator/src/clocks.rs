@@ -4,12 +4,12 @@
 //! ballots that are ahead of them, but not those that are behind, nor those that they asked for. Pings carry each node's clock,
 //! so a write needs a message of its own only if the last pings are old, or this process's clock has been set since.
 
-use crate::Coordinator;
+use crate::{BucketRef, Coordinator};
 use crate::propose::STRAGGLER;
 use crate::view::Place;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::RwLock;
-use ringfort_ring::id::NodeId;
+use ringfort_ring::id::{NodeId, Shard};
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{PingReply, PingRequest};
@@ -150,6 +150,16 @@ impl Coordinator {
                 return bounds;
             }
         }
+    }
+
+    /// How far this process's clock is ahead of those of the catalog's replicas, by the last pings; 0 if they agree.
+    #[must_use]
+    pub fn clock_ahead_ms(&self) -> Option<i64> {
+        let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
+        let own_ms = self.environment().now_ms();
+        let (clocks, _) = self.sampled_clocks(&place.recipients(), None);
+        let theirs_ms = ClockBounds::of_majority(&place.rule, &clocks)?.correct(own_ms);
+        i64::try_from(i128::from(own_ms) - i128::from(theirs_ms)).ok()
     }
 
     /// The clocks whose samples are current or were taken since `asked`, and whether all other nodes are known to be silent.

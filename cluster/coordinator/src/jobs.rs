@@ -9,6 +9,7 @@ use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{GatewayJobs, ReportJobsRequest, ReportProcessRequest};
 use ringfort_wire::task::boxed;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// How often a gateway reports its jobs.
 pub const JOB_REPORT_EVERY: Duration = Duration::from_secs(5);
@@ -72,27 +73,33 @@ impl Coordinator {
             // The process is ending.
             return;
         }
-        while let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) {
-            let (control, _) = layout.control_ids();
-            let (jobs, report) = (own.report, self.process_report());
-            let (this, both) = (&self, &ReportProcessRequest { jobs, report });
-            let calls = control.into_iter().map(|node| async move {
-                match this.ask_node(node, both.clone()).await {
-                    Err(CallError::Refused(_)) => this.ask_node(node, both.jobs.clone()).await,
-                    reply => reply,
-                }
-            });
-            let replies = join_all(calls).await;
-            // Nodes of older releases refuse the report, which is expected during an upgrade.
-            if !replies
-                .iter()
-                .any(|it| matches!(it, Ok(_) | Err(CallError::Refused(_))))
-            {
+        loop {
+            if !self.send_report().await {
                 report::error("no node of the control set answers");
             }
             report::pass_finished();
             pulse.wait(JOB_REPORT_EVERY).await;
         }
+    }
+
+    /// Sends a gateway's report now, and returns whether a node has answered. One that hangs must not delay the next report.
+    #[boxed]
+    pub async fn send_report(&self) -> bool {
+        let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) else {
+            return false;
+        };
+        let (jobs, report) = (own.report, self.process_report());
+        let both = &ReportProcessRequest { jobs, report };
+        let send = |node| async move {
+            // Nodes of older releases refuse one of the two, or both.
+            match self.ask_node(node, both.clone()).await {
+                Err(CallError::Refused(_)) => self.ask_node(node, both.jobs.clone()).await,
+                reply => reply,
+            }
+        };
+        let control = layout.control_ids().0.into_iter();
+        let replies = join_all(control.map(|node| timeout(JOB_REPORT_EVERY / 2, send(node)))).await;
+        replies.iter().any(|it| matches!(it, Ok(Ok(_) | Err(CallError::Refused(_)))))
     }
 
     /// What [`Self::report_jobs`] would send now; `None` if this process does not report.

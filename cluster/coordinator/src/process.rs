@@ -19,7 +19,8 @@ impl Coordinator {
     #[must_use]
     pub fn process_report(&self) -> ProcessReport {
         let mut report = ProcessReport {
-            clock_ms: self.environment().now_ms(),
+            clock_ahead_ms: self.clock_ahead_ms().unwrap_or(0),
+failing_jobs: self.jobs().failing(),
             ..ProcessReport::default()
         };
         for fill in self.inner.reporters.read().iter() {
@@ -46,11 +47,12 @@ impl Coordinator {
         for (node, reply) in replies {
             let Ok(reply) = reply else { continue };
             faults.extend(reply.faults.iter().map(|it| ((node, it.0), it.1)));
-            let id = reply.own.node.unwrap_or(node);
+            let id = reply.own.nodes.first().copied().unwrap_or(node);
             let entry = layout.as_ref().and_then(|it| it.node(id).or(it.node(node)));
             all.extend(entry.map(|(_, it)| state((id, it.name.clone()), reply.own)));
             all.extend(reply.gateways);
         }
+        all.retain(|it| layout.as_ref().is_none_or(|now| !now.revoked.contains(&it.id)));
         all.sort_by_key(|it| (it.id, it.age_s));
         all.dedup_by_key(|it| it.id);
         all.sort_by(|one, other| one.name.cmp(&other.name));

@@ -12,6 +12,9 @@ use tokio::time::Instant;
 /// Keeps the report of a process with many disks within one message.
 const ERROR_MAX_CHARS: usize = 400;
 const STALLED_LISTED_MAX: usize = 8;
+/// A job keeps failing once its errors span this time, until they pause for longer than any retry waits.
+const FAILING_AFTER_S: u64 = 30;
+const RETRIES_WITHIN_S: u64 = 70;
 
 /// The unit of progress that marks the status of a stalled item. [`JobStatus`] cannot gain a field or a state.
 pub const STALLED_UNIT: &str = "seconds without progress";
@@ -27,6 +30,8 @@ pub(crate) struct Tracker {
     last_pass: Option<Instant>,
     last_error: Option<(String, Instant)>,
     has_pass_failed: bool,
+    /// The first error since a pass has succeeded, or since a long pause.
+    failing_since: Option<Instant>,
     /// The items that it is working on under their leases, oldest first.
     held: Vec<Arc<ItemTracker>>,
     /// The items of its schedulers.
@@ -73,7 +78,22 @@ impl Tracker {
         std::iter::once(job).chain(stalled).collect()
     }
 
+    fn recent_error(&self) -> Option<&(String, Instant)> {
+        let error = self.last_error.as_ref();
+        error.filter(|it| it.1.elapsed().as_secs() < RETRIES_WITHIN_S)
+    }
+
+    /// See [`JobRunner::failing`](crate::JobRunner::failing).
+    pub(crate) fn failing(&self) -> Option<(String, bool, String)> {
+        let ((error, at), job) = (self.recent_error()?, &self.status);
+        let lasts = (*at - self.failing_since?).as_secs() >= FAILING_AFTER_S;
+        (lasts && job.state != JobState::Done && (self.items.is_empty() || job.restarts > 0))
+            .then(|| (job.name.clone(), job.restarts > 0, error.clone()))
+    }
+
     pub(crate) fn record_error(&mut self, error: &str) {
+        let since = self.recent_error().and(self.failing_since);
+        self.failing_since = since.or(Some(Instant::now()));
         self.last_error = Some((shorten(error), Instant::now()));
     }
 
@@ -189,6 +209,7 @@ pub fn pass_finished() {
         job.status.passes += 1;
         job.last_pass = Some(Instant::now());
         job.enter(JobState::Idle);
+        job.failing_since = job.failing_since.filter(|_| job.has_pass_failed);
         job.has_pass_failed = false;
     });
 }

@@ -1,6 +1,6 @@
 //! The certificates of a server. Each can be replaced while the server runs; connections that are open keep theirs.
 
-use crate::Acceptor;
+use crate::{Acceptor, Trust, Unfit};
 use crate::pair::{Fit, Pair};
 use parking_lot::RwLock;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -42,6 +42,15 @@ impl Served {
     /// If the system gives no randomness.
     pub fn acceptor(self: &Arc<Self>) -> Result<Acceptor, rustls::Error> {
         Acceptor::new(Arc::clone(self))
+    }
+
+    /// Trusts these very certificates, for a server that calls itself.
+    ///
+    /// # Errors
+    /// If none can be trusted.
+    pub fn trust(&self) -> Result<Trust, Unfit> {
+        let pairs = self.pairs().into_iter();
+        Trust::of(pairs.flat_map(|it| it.key.cert.clone()).collect(), true)
     }
 
     fn choose(&self, host: Option<&str>, can_check: impl Fn(&Pair) -> bool) -> Option<Arc<Pair>> {

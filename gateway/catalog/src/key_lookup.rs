@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const EPOCH: &str = "epoch/access-keys";
+const PROBE: &str = "epoch/probe";
 
 /// How often a gateway checks the keys' epoch.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -137,10 +138,22 @@ impl Catalog {
     #[boxed]
     pub async fn forget_keys(&self) -> Result<(), CatalogError> {
         self.keys.start_over();
-        self.raise_epoch().await
+        self.raise_epoch(EPOCH).await
     }
 
-    async fn raise_epoch(&self) -> Result<(), CatalogError> {
+    /// Reads a register that nothing depends on, or writes it.
+    ///
+    /// # Errors
+    /// If that fails.
+    #[boxed]
+    pub async fn probe(&self, writes: bool) -> Result<(), CatalogError> {
+        match writes {
+            true => self.raise_epoch(PROBE).await,
+            false => self.registers.read::<EpochRecord>(PROBE).await.map(drop),
+        }
+    }
+
+    async fn raise_epoch(&self, name: &str) -> Result<(), CatalogError> {
         let raise = |found: Option<EpochRecord>| {
             let mut record = found.unwrap_or(EpochRecord {
                 epoch: 0,
@@ -149,7 +162,7 @@ impl Catalog {
             record.epoch = record.epoch.wrapping_add(1);
             Ok(Update::Set(record, ()))
         };
-        self.registers.update(EPOCH, raise).await
+        self.registers.update(name, raise).await
     }
 
     pub(super) fn moment(&self) -> ClockReading {

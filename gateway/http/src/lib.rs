@@ -4,6 +4,8 @@ pub mod config;
 mod exchange;
 pub mod metrics;
 pub mod ops;
+mod outcomes;
+pub mod probe;
 mod rate_limits;
 pub mod server;
 mod state;

@@ -2,6 +2,7 @@
 
 use crate::config::GatewayConfig;
 use crate::exchange::TaskRegistry;
+use crate::outcomes::Outcomes;
 use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
@@ -35,6 +36,7 @@ pub struct Gateway {
     pub(crate) minio_admin: Arc<MinioAdmin>,
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
+    pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) requests: Arc<Semaphore>,
     /// Limits the clients that listen for events. Each also counts as a request.
     pub(crate) listeners: Arc<Semaphore>,
@@ -94,6 +96,7 @@ impl Gateway {
             minio_admin: MinioAdmin::new(catalog.clone()),
             catalog,
             verifier,
+outcomes: Arc::default(),
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             archives: Semaphore::new(ARCHIVES_MAX),
@@ -127,6 +130,7 @@ impl Gateway {
                 ..self.config.clone()
             },
             verifier: Verifier::new(self.config.region.clone()),
+outcomes: Arc::clone(&self.outcomes),
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
             archives: Semaphore::new(0),

@@ -100,19 +100,7 @@ impl S3Server {
 /// A gateway's own view of whether it should get traffic.
 pub(crate) fn gateway_ready(gateway: &Arc<Gateway>) -> ReadinessCheck {
     let gateway = Arc::clone(gateway);
-    Arc::new(move || {
-        let readiness = gateway.coordinator().readiness();
-        let answer = if gateway.is_draining() {
-            (false, "shutting down".to_owned())
-        } else if readiness.takes_traffic
-            && let Some(why) = gateway.catalog().kms().why_unready()
-        {
-            (false, why)
-        } else {
-            (readiness.takes_traffic, readiness.reason)
-        };
-        Box::pin(std::future::ready(answer))
-    })
+    Arc::new(move || Box::pin(std::future::ready(gateway.takes_traffic())))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ const CERTIFICATE_ENDS: &str = "ringfort_tls_certificate_ends_seconds";
 /// How often the files are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The start of 2026. No release is older, so a clock that shows an earlier time is wrong.
-const CLOCK_SET_MIN_S: u64 = 1_767_225_600;
+pub(crate) const CLOCK_SET_MIN_S: u64 = 1_767_225_600;
 
 /// What the settings say.
 pub(crate) struct TlsSettings {
@@ -171,7 +171,7 @@ struct WatchedFiles {
 
 /// The certificates of a process.
 pub(crate) struct Tls {
-    served: Arc<Served>,
+    pub(crate) served: Arc<Served>,
     acceptor: Acceptor,
     /// What clients have to trust, where it is not known to them anyway.
     authority: Option<PathBuf>,

@@ -14,7 +14,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::JobRunner;
 use ringfort_storage_node::node::Node;
-use ringfort_tls::Acceptor;
+use ringfort_tls::{Acceptor, Served};
 use ringfort_wire::foreign::ForeignCalls;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -33,6 +33,7 @@ pub(crate) struct Process {
     /// Closes the port for other processes.
     pub(super) stop_peers: watch::Sender<bool>,
     acceptor: Option<Acceptor>,
+    pub(super) certificates: Option<Arc<Served>>,
     recorder: PrometheusHandle,
     /// The jobs that start before there is a coordinator.
     early_jobs: JobRunner,
@@ -74,6 +75,7 @@ impl Process {
     pub(super) async fn listen(mut plan: Plan, waits: &str) -> Result<Self, Failure> {
         let tls = open_tls(&plan)?;
         let acceptor = tls.as_ref().map(Tls::acceptor);
+        let certificates = tls.as_ref().map(|it| Arc::clone(&it.served));
         let s3 = bind_s3(&mut plan).await?;
         let admin = listen::bind("--admin-listen", plan.admin_listen).await?;
         admin_endpoint::record(&plan.data, &admin, tls.as_ref());
@@ -101,6 +103,7 @@ impl Process {
             stop,
             stop_peers: watch::Sender::new(false),
             acceptor,
+certificates,
             recorder,
             early_jobs,
         })
@@ -113,6 +116,7 @@ impl Process {
             None => parts.gateway.start_common_jobs(&self.stops),
         }
         parts.gateway.coordinator().jobs().adopt(&self.early_jobs);
+super::surroundings::watch(self, parts);
     }
 
     /// Returns the routes of the admin port: the API, metrics and health checks.
@@ -143,7 +147,8 @@ impl Process {
     pub(super) async fn stop(&self, parts: &mut Parts, s3: Option<S3Server>) {
         self.stop_peers.send_replace(true);
         if let Some(s3) = s3 {
-            s3.shutdown().await;
+            // A gateway that has said that it stops is not missed.
+            tokio::join!(s3.shutdown(), parts.gateway.coordinator().send_report());
         }
         if let Some(serving) = &mut parts.serving_peers
             && let Err(error) = serving.await

@@ -224,6 +224,12 @@ impl Node {
         slots.filter(|slot| slot.disk().is_none()).count()
     }
 
+    /// The folders of its disks.
+    #[must_use]
+    pub fn folders(&self) -> &[PathBuf] {
+        &self.inner.config.disks
+    }
+
     /// The node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {

@@ -56,6 +56,7 @@ export const presentDisks = (node: Node) =>
 export const needsReplacing = (disk: Disk, node: Node, { bad_disks }: Status) =>
   node.is_reachable &&
   disk.is_in_layout &&
+  !disk.must_be_kept &&
   (disk.is_absent ||
     disk.standing === "out" ||
     (!disk.health?.is_full && (disk.writes_closed !== null || bad_disks.some((bad) => bad.disk === disk.id))));

@@ -10,6 +10,7 @@ use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use ringfort_ring::level::Level;
+use ringfort_ring::recover::begins_empty;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
@@ -27,6 +28,7 @@ const STALE_MS: u64 = 30_000;
 pub(crate) struct Gathered {
     measured: BTreeMap<NodeId, Measured>,
     seen: Option<(NodeId, ClusterHealth)>,
+    cut_off: Vec<NodeId>,
     answering: Vec<NodeId>,
     standings: BTreeMap<NodeId, ControlStandingReply>,
 }
@@ -89,12 +91,31 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
     let seen = seen
         .into_iter()
         .filter_map(|(node, reply)| Some((node, reply.ok()?.seen?)));
+    let measured: BTreeMap<_, _> = measured.into_iter().flatten().collect();
+    let reaches_most = is_majority(layout, |node| measured.contains_key(&node));
+    let (mut cut_off, others): (Vec<_>, Vec<_>) = seen.partition(|(_, view)| reaches_most && !sees_most(layout, view));
+    for (_, view) in &mut cut_off {
+        view.replication.without_quorum = 0;
+    }
     Gathered {
-        measured: measured.into_iter().flatten().collect(),
-        seen: freshest(seen.collect()),
+        measured,
+        cut_off: cut_off.iter().map(|(node, _)| *node).collect(),
+        seen: freshest(others).or_else(|| freshest(cut_off)),
         answering,
         standings,
     }
+}
+
+/// Whether that holds for most of the nodes that are not out.
+fn is_majority(layout: &Layout, holds: impl Fn(NodeId) -> bool) -> bool {
+    let nodes = layout.nodes.iter();
+    let nodes = nodes.filter(|it| it.standing != NodeStanding::Out);
+    2 * nodes.clone().filter(|it| holds(it.id)).count() > nodes.count()
+}
+
+fn sees_most(layout: &Layout, view: &ClusterHealth) -> bool {
+    let is_away = |it| matches!(it, NodeCondition::Down | NodeCondition::Suspect);
+    is_majority(layout, |node| !view.nodes.iter().any(|it| it.node == node && is_away(it.condition)))
 }
 
 /// The view of the first conductor that is not stale. That is the acting one, if it is up.
@@ -136,6 +157,7 @@ impl Gathered {
             lost: self.standing_so(layout, |standing| standing.is_lost),
             recovering: self.standing_so(layout, |standing| standing.taken.is_some()),
         };
+        status.cut_off = self.cut_off.iter().map(name).collect();
         status.bad_disks = bad_disks(&status.nodes);
         let is_new = status.is_new();
         let replication = &mut status.replication;
@@ -221,6 +243,7 @@ impl Gathered {
                 DiskStanding::Out => "out",
             }
             .to_owned();
+            disk.is_given_up = entry.standing == DiskStanding::Out && begins_empty(entry.given_up);
             disk.weight_bytes = entry.capacity_bytes;
             let measures = measured.map(|measured| &measured.reply.disks);
             let measures = measures.and_then(|disks| disks.iter().find(|one| one.disk == entry.id));
@@ -387,6 +410,7 @@ mod tests {
         let gathered = Gathered {
             measured: BTreeMap::new(),
             seen: Some((node(1), health)),
+cut_off: Vec::new(),
             answering: Vec::new(),
             standings: BTreeMap::new(),
         };

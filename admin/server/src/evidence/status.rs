@@ -11,7 +11,7 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
-    DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
+    DiskFault, DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,7 +86,9 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 let nodes = status.nodes.iter_mut().filter(|it| it.id == node);
                 let disks = nodes.flat_map(|it| &mut it.disks);
                 for it in disks.filter(|it| it.id == disk && it.writes_closed.is_some()) {
-                    it.fault = Some(fault);
+                    use DiskFault::{Failed, NotMounted, Unresponsive};
+it.fault = Some(fault);
+it.must_be_kept = status.partitions.without_quorum > 0 || !matches!(fault, Failed | NotMounted | Unresponsive);
                 }
             }
             status.processes = processes;

@@ -40,17 +40,12 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
     if status.cluster_id.is_none() {
         return Vec::new();
     }
-    let serving = format!(
-        "All {} partitions have a quorum, and room for writes.",
-        status.partitions.total
-    );
     let cluster = format!(
         "{} of {} nodes answer, and agree on the time and the release.",
         status.nodes.iter().filter(|node| node.is_reachable).count(),
         status.nodes.len()
     );
     vec![
-        Claim::confirmed(ClaimKind::Serving, "", serving, status.at_ms),
         Claim::confirmed(ClaimKind::Cluster, "", cluster, status.at_ms),
     ]
 }
@@ -112,10 +107,19 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
             give_up.collect::<Vec<_>>().join(" ")
         ),
     };
+    let members = status.nodes.iter().filter(|it| it.watch.standing != "out");
+    let (reached, all) = (members.clone().filter(|it| it.is_reachable).count(), members.count());
+    let view = match 2 * reached <= all {
+        true => format!(
+            " This is the view of a minority, {reached} of {all} nodes. If the others run, they may be serving: run `ringfort \
+             doctor` there, repair the network, and give up nothing."
+        ),
+        false => String::new(),
+    };
     let finding = problem(
         FindingCode::PartitionsWithoutQuorum,
         "",
-        format!("{because}{count} of {total} partitions have no quorum."),
+        format!("{because}{count} of {total} partitions have no quorum.{view}"),
         remedy,
     );
     let finding = finding.passing().risking(match count >= total {
@@ -355,6 +359,11 @@ fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 
 /// Where the answering process disagrees with what the nodes report.
 fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    for name in &status.cut_off {
+        let what = format!("Node {name} answers, but cannot call most of the other nodes.");
+        let remedy = format!("Check the firewall and the name servers of {name}. The other nodes are up.");
+        findings.push(problem(FindingCode::NodeCutOff, name, what, remedy).passing());
+    }
     if !status.is_ready && status.partitions.without_quorum == 0 {
         findings.push(
             problem(

@@ -7,7 +7,7 @@ use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::unused_disk;
-use ringfort_wire::message::DiskFault;
+use ringfort_wire::message::{DiskFault, ProcessState};
 
 /// A disk with less than so many hundredths of its file system free is nearly full.
 const NEARLY_PERCENT: u64 = 10;
@@ -37,6 +37,11 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
         let finding = problem(FindingCode::ClassLost, &disk.id, what, remedy);
         return Some(finding.risking("These objects cannot be read."));
     }
+    // The node that has it by mistake reports it.
+    let is_elsewhere = |it: &DiskState| it.id == disk.id && it.fault == Some(DiskFault::Misplaced);
+    if disk.is_absent && status.disks().any(|(_, it)| is_elsewhere(it)) {
+        return None;
+    }
     if disk.is_replaced() {
         return Some(gone(status, node, disk));
     }
@@ -55,7 +60,15 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
     };
     let remedy = remedy_for_intact(status, node, disk);
     let remedy = remedy.unwrap_or_else(|| remedy_for_dead(status, node, disk));
-    let finding = problem(code, &disk.id, what, remedy);
+    let mut finding = problem(code, &disk.id, what, remedy);
+    if disk.fault == Some(DiskFault::Unconfirmed) {
+        let is_stuck = |it: &ProcessState| it.report.folder_error.is_some() && !it.report.nodes.is_empty();
+        let cause = match status.processes.iter().any(is_stuck) {
+            true => FindingCode::FolderUnwritable,
+            false => FindingCode::ControlWithoutMajority,
+        };
+        finding = finding.passing().caused_by(cause, "");
+    }
     Some(finding.risking(if disk.partitions > 0 {
         FEWER_COPIES
     } else {
@@ -166,6 +179,14 @@ fn remedy_for_dead(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -
     );
     let is_out = disk.standing == "out";
     match (disk.is_absent, disk.partitions) {
+        _ if disk.is_given_up => format!(
+            "A recovery gave it up, so it is never used again. Keep it until you have checked your data, then run `ringfort layout \
+             apply --remove {short}`."
+        ),
+        (false, 1..) if !is_out && (status.partitions.without_quorum > 0 || status.may_need_old_disks()) => format!(
+            "Check the device and its mount, then restart {node}. Do not empty or replace it: it may hold the last copy of some \
+             data. If it stays broken, `ringfort unsafe-recover --dry-run` shows what would be lost."
+        ),
         (false, _) if is_out && status.may_need_old_disks() => format!(
             "Do not empty or remove it while data is lost. If {node} can read it, it hands over what is missing within two minutes."
         ),

@@ -1,6 +1,7 @@
 //! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
 
 use super::cluster::is_missed_for_quorum;
+use super::processes::running;
 use super::{note, problem};
 use crate::figures::{moment, quoted, span};
 use crate::finding::FindingCode;
@@ -100,7 +101,12 @@ fn add_a_node(node: &NodeState) -> String {
 fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
     let (name, word) = (&node.name, quoted(&node.name));
     let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
-    let remedy = if node.is_reachable {
+    let remedy = if !node.disks.is_empty() && node.disks.iter().all(|it| it.is_given_up) {
+        format!(
+            "A recovery gave it up, so it never votes again. Keep its files until you have checked your data. Add other nodes if too \
+             few are left, and run `ringfort layout apply --remove {word}`."
+        )
+    } else if node.is_reachable {
         format!("Nothing: {COMES_BACK_IN}.")
     } else if may_be_needed {
         format!(
@@ -254,6 +260,12 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 .saturating_mul((ahead_ms.saturating_abs() - error_ms).max(0));
             clocks.push((nearest, &node.name));
         }
+    }
+    // A gateway has compared its clock with those of most nodes.
+    clocks[1..].sort_unstable();
+    let usual_ms = clocks[clocks.len() / 2].0;
+    for it in running(status).filter(|it| it.report.nodes.is_empty() && it.report.clock_ahead_ms != 0) {
+        clocks.push((usual_ms.saturating_add(it.report.clock_ahead_ms), &it.name));
     }
     let (Some(first), Some(last)) = (clocks.iter().min(), clocks.iter().max()) else {
         return;

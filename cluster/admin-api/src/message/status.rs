@@ -120,6 +120,9 @@ pub struct ClusterStatus {
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,
+    /// The nodes of the control set that miss most nodes, although this process reaches most.
+    #[serde(skip)]
+    pub cut_off: Vec<String>,
     /// What each process has reported about itself. Older releases report nothing.
     #[serde(skip)]
     pub processes: Vec<ProcessState>,
@@ -231,6 +234,12 @@ pub struct DiskState {
     /// What kind of reason that is; `None` also if its node runs an older release.
     #[serde(skip)]
     pub fault: Option<DiskFault>,
+    /// Whether it takes no writes, but must not be replaced: it is intact, or may hold the last copy of some data.
+    #[serde(default)]
+    pub must_be_kept: bool,
+    /// Whether `unsafe-recover` has given it up.
+    #[serde(skip)]
+    pub is_given_up: bool,
     /// Registers.
     pub rows: u64,
     /// Chunks.

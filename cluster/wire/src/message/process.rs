@@ -44,12 +44,52 @@ pub struct ProcessState {
 /// What a process knows about its own health.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessReport {
-    /// Its first node, if it has any.
-    pub node: Option<NodeId>,
-    /// Why that node has not finished moving, or replacing another, and what helps.
-    pub arrival: Option<String>,
-    /// Its clock, in milliseconds since 1970.
-    pub clock_ms: u64,
+    /// Its nodes. A gateway has none.
+    pub nodes: Vec<NodeId>,
+    /// `None` if it has no S3 port, or is stopping.
+    pub s3: Option<S3Report>,
+    /// How far its clock is ahead of most replicas' clocks; 0 if they agree, or do not say.
+    pub clock_ahead_ms: i64,
+    /// Whether its clock shows a time before this release.
+    pub is_clock_unset: bool,
+    /// Unless all its TLS certificates are good for weeks: whether the worst is valid now, and its end in seconds since 1970.
+    pub certificate: Option<(bool, u64)>,
+    /// The age in seconds of each recent start that followed a crash, oldest first.
+    pub crashes_s_ago: Vec<u64>,
+    /// Why it cannot create files in one of its folders.
+    pub folder_error: Option<String>,
+    /// The jobs that keep failing: each one's name, whether it has panicked, and its last error.
+    pub failing_jobs: Vec<(String, bool, String)>,
+    /// The addresses of nodes that have connected to it after their removal.
+    pub removed_callers: Vec<String>,
+}
+
+/// How requests to a process's S3 port end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct S3Report {
+    /// Whether its last probe has passed.
+    pub has_passed: bool,
+    /// Whether clients have written lately, and without a failure.
+    pub has_written: bool,
+    /// Its probes, if they keep failing.
+    pub probes: Option<Failures>,
+    /// Its clients' reads, if they keep failing.
+    pub reads: Option<Failures>,
+    /// Its clients' writes, if they keep failing.
+    pub writes: Option<Failures>,
+}
+
+/// A series of failures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failures {
+    /// How many requests have failed.
+    pub failed: u64,
+    /// How many have succeeded meanwhile.
+    pub succeeded: u64,
+    /// How long ago the first one failed, in seconds.
+    pub since_s: u64,
+    /// Why the last one did.
+    pub cause: String,
 }
 
 /// Why a disk takes no writes. Discriminants are on the wire.

@@ -55,21 +55,10 @@ fn minio_health(
 
 /// Whether this gateway should get traffic, and if not, why.
 pub(super) fn ready(gateway: &Gateway) -> (StatusCode, ResponseBody) {
-    if gateway.is_draining() {
-        return (StatusCode::SERVICE_UNAVAILABLE, text("shutting down"));
+    match gateway.takes_traffic() {
+        (true, reason) => (StatusCode::OK, text(&reason)),
+        (false, reason) => (StatusCode::SERVICE_UNAVAILABLE, text(&reason)),
     }
-    let readiness = gateway.coordinator().readiness();
-    if readiness.takes_traffic
-        && let Some(why) = gateway.catalog().kms().why_unready()
-    {
-        return (StatusCode::SERVICE_UNAVAILABLE, text(&why));
-    }
-    let status = if readiness.takes_traffic {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
-    (status, text(&readiness.reason))
 }
 
 fn text(line: &str) -> ResponseBody {

@@ -54,7 +54,9 @@ impl Node {
     ) {
         // A node runs once; a second call would set the same coordinator.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
-        let jobs = coordinator.jobs().for_node(self.id());
+        let id = self.id();
+        coordinator.add_reporter(move |report| report.nodes.push(id));
+        let jobs = coordinator.jobs().for_node(id);
         let (pace, usual) = (self.inner.config.join, JoinPace::default());
         let limiter = |limit, usual, weight| {
             let floor = coordinator.floor_under(limit, usual).saturating_mul(weight);

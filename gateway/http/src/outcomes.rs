@@ -1,0 +1,109 @@
+//! Whether requests keep failing through the store's fault. No IO.
+
+use parking_lot::Mutex;
+use ringfort_s3::error::ErrorCode;
+use ringfort_wire::message::{Failures, S3Report};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// So many failures over so long are more than a restart or a change of the layout causes.
+const FAILURES_MIN: u64 = 3;
+const LASTS: Duration = Duration::from_secs(12);
+/// A series ends this long after its last failure if a request has succeeded since, and otherwise after the longer time.
+const CURED_AFTER: Duration = Duration::from_secs(12);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+const CAUSE_MAX_CHARS: usize = 300;
+
+/// How a request has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct Outcome<'a> {
+    pub(crate) is_write: bool,
+    pub(crate) is_signed: bool,
+    pub(crate) status: u16,
+    pub(crate) code: &'static str,
+    pub(crate) cause: &'a str,
+}
+
+/// The recent results of a gateway.
+#[derive(Default)]
+pub(crate) struct Outcomes {
+    reads: Mutex<Series>,
+    pub(crate) writes: Mutex<Series>,
+    /// One probe that passes ends their series.
+    pub(crate) probes: Mutex<Series>,
+    /// Why load balancers should use another gateway.
+    pub(crate) unfit: Mutex<Option<String>>,
+}
+
+impl Outcomes {
+    pub(crate) fn record(&self, it: Outcome<'_>) {
+        let series = if it.is_write { &self.writes } else { &self.reads };
+        // A client can bring `SlowDown` on itself, and a stranger may find a request that trips a bug.
+        let is_throttled = || it.code == ErrorCode::SlowDown.as_str() && !it.cause.contains("disks are full");
+        match it.status {
+            ..400 => series.lock().succeed(),
+            500 if it.is_signed => series.lock().fail(it.cause),
+            503 if !is_throttled() => series.lock().fail(it.cause),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn report(&self) -> S3Report {
+        let (probes, writes) = (self.probes.lock(), self.writes.lock());
+        S3Report {
+            has_passed: probes.is_well(),
+            has_written: writes.is_well(),
+            probes: probes.lasting(),
+            reads: self.reads.lock().lasting(),
+            writes: writes.lasting(),
+        }
+    }
+}
+
+/// The latest series of failures among one kind of request.
+#[derive(Default)]
+pub(crate) struct Series {
+    /// The first failure, and the last.
+    span: Option<(Instant, Instant)>,
+    succeeded_at: Option<Instant>,
+    failures: Failures,
+}
+
+impl Series {
+    pub(crate) fn succeed(&mut self) {
+        self.succeeded_at = Some(Instant::now());
+        self.failures.succeeded += 1;
+    }
+
+    pub(crate) fn fail(&mut self, cause: &str) {
+        let (now, ongoing) = (Instant::now(), self.ongoing());
+        if ongoing.is_none() {
+            self.failures = Failures::default();
+        }
+        (self.span, self.succeeded_at) = (Some((ongoing.map_or(now, |it| it.0), now)), None);
+        self.failures.failed += 1;
+        self.failures.cause = cause.chars().take(CAUSE_MAX_CHARS).collect();
+    }
+
+    /// Whether the last request has failed, and no earlier than `since`.
+    pub(crate) fn has_failed(&self, since: Instant) -> bool {
+        self.succeeded_at.is_none() && self.span.is_some_and(|it| it.1 >= since)
+    }
+
+    fn ongoing(&self) -> Option<(Instant, Instant)> {
+        let pause = self.succeeded_at.map_or(FORGOTTEN_AFTER, |_| CURED_AFTER);
+        self.span.filter(|it| it.1.elapsed() < pause)
+    }
+
+    fn is_well(&self) -> bool {
+        self.ongoing().is_none() && self.succeeded_at.is_some_and(|at| at.elapsed() < FORGOTTEN_AFTER)
+    }
+
+    fn lasting(&self) -> Option<Failures> {
+        let (first, last) = self.ongoing()?;
+        (self.failures.failed >= FAILURES_MIN && last - first >= LASTS).then(|| Failures {
+            since_s: first.elapsed().as_secs(),
+            ..self.failures.clone()
+        })
+    }
+}

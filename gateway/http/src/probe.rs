@@ -1,0 +1,133 @@
+//! A gateway tests itself, and leaves the load balancer if it fails where another one passes (docs/internals/design/health.md).
+
+use crate::Gateway;
+use crate::outcomes::Series;
+use ringfort_catalog::CatalogError;
+use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
+use ringfort_wire::link::Pulse;
+use ringfort_wire::transport::BoxFuture;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The time for each step.
+const WITHIN: Duration = Duration::from_secs(6);
+/// After a failure, the pause grows from the first to the second.
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// S3 refuses a signature whose date is further off.
+const SKEW_MAX_MS: u64 = 15 * 60 * 1_000;
+
+/// Connects to the gateway's own port as a client does, and calls [`ask`].
+pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
+
+/// Sends the probe's request.
+///
+/// # Errors
+/// Unless the answer is 200.
+pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    const REQUEST: &[u8] = b"GET /health/live HTTP/1.1\r\nHost: probe\r\nConnection: close\r\n\r\n";
+    let mut status = [0; 12];
+    stream.write_all(REQUEST).await?;
+    stream.flush().await?;
+    stream.read_exact(&mut status).await?;
+    match &status {
+        b"HTTP/1.1 200" => Ok(()),
+        other => Err(io::Error::other(other.escape_ascii().to_string())),
+    }
+}
+
+impl Gateway {
+    /// Reports how requests end, and probes until `shutdown` turns true.
+    pub fn start_probe(self: &Arc<Self>, port: PortCheck, shutdown: &watch::Receiver<bool>) {
+        let (outcomes, is_draining) = (Arc::clone(&self.outcomes), self.is_draining.subscribe());
+        let (coordinator, gateway) = (self.coordinator(), Arc::clone(self));
+        coordinator.add_reporter(move |it| it.s3 = (!*is_draining.borrow()).then(|| outcomes.report()));
+        let job = move || Arc::clone(&gateway).keep_probing(Arc::clone(&port));
+        coordinator.jobs().spawn("probe", shutdown, job);
+    }
+
+    /// Whether this gateway should get traffic, and why.
+    #[must_use]
+    pub fn takes_traffic(&self) -> (bool, String) {
+        let readiness = self.coordinator().readiness();
+        let unfit = self.outcomes.unfit.lock().clone();
+        match self.catalog().kms().why_unready().or(unfit) {
+            _ if self.is_draining() => (false, "shutting down".to_owned()),
+            Some(why) if readiness.takes_traffic => (false, why),
+            _ => (readiness.takes_traffic, readiness.reason),
+        }
+    }
+
+    async fn keep_probing(self: Arc<Self>, port: PortCheck) {
+        let (coordinator, outcomes) = (self.coordinator(), &self.outcomes);
+        let pulse = Pulse::new(coordinator.environment().now_ms());
+        let (mut passed_at, mut writes) = (Instant::now(), false);
+        loop {
+            let had_passed = outcomes.report().has_passed;
+            writes |= outcomes.writes.lock().has_failed(passed_at);
+            let read = self.probe_reads(&port).await;
+            let can_read = read.is_ok();
+            let result = match read {
+                Ok(()) if writes => self.probe_catalog(true).await,
+                read => read,
+            };
+            if let Err(why) = result {
+                outcomes.probes.lock().fail(&why);
+                let leaves = outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
+                let why = "this gateway fails its probe, and another one passes: run `ringfort doctor`";
+                *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
+                sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
+                continue;
+            }
+            let mut passed = Series::default();
+            passed.succeed();
+            *outcomes.probes.lock() = passed;
+            *outcomes.unfit.lock() = None;
+            (passed_at, writes) = (Instant::now(), false);
+            if !had_passed {
+                coordinator.send_report().await;
+            }
+            pulse.wait(JOB_REPORT_EVERY).await;
+        }
+    }
+
+    async fn probe_reads(&self, port: &PortCheck) -> Result<(), String> {
+        let asked = timeout(WITHIN, port()).await;
+        let asked = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        asked.map_err(|error| format!("a request to its own port fails ({error})"))?;
+        let ahead_ms = self.coordinator().clock_ahead_ms().unwrap_or(0);
+        if ahead_ms.unsigned_abs() > SKEW_MAX_MS {
+            return Err("its clock is too far off to accept signatures".to_owned());
+        }
+        // A gateway that is only busy has a free place in a moment.
+        let has_place = timeout(WITHIN, self.requests.acquire()).await.is_ok();
+        if !has_place {
+            return Err("it is at its limit of requests, and none of them ends".to_owned());
+        }
+        self.probe_catalog(false).await
+    }
+
+    async fn probe_catalog(&self, writes: bool) -> Result<(), String> {
+        let verb = if writes { "write" } else { "read" };
+        match timeout(WITHIN, self.catalog().probe(writes)).await {
+            // These say nothing about this gateway.
+            Ok(Ok(()) | Err(CatalogError::Busy | CatalogError::Write(WriteError::Conflict | WriteError::Full))) => Ok(()),
+            Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
+            Err(_) => Err(format!("it cannot {verb} within {WITHIN:?}")),
+        }
+    }
+
+    /// An idle gateway's probe only reads. So if this one can read too, the other must show that it can do more.
+    async fn can_another_serve(&self, can_read: bool) -> bool {
+        let is_ahead = self.coordinator().clock_ahead_ms() > Some(0);
+        let (mut all, _) = self.coordinator().process_reports().await;
+        all.retain(|it| it.age_s <= JOB_REPORT_EVERY.as_secs());
+        all.into_iter().any(|it| {
+            let is_better = !can_read || (is_ahead && it.report.clock_ahead_ms == 0);
+            it.report.s3.is_some_and(|s3| s3.has_passed && (is_better || s3.has_written))
+        })
+    }
+}
