@@ -44,7 +44,8 @@ const QUORUM: &[FindingCode] = &[PartitionsWithoutQuorum, RestorePending, Restor
 const NODE_DOWN: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance];
 const NODE_AWAY: &[FindingCode] = &[NodeSilent, NodeOut, NodeInMaintenance, NodeMissed];
 const DISK_DEAD: &[FindingCode] = &[DiskClosed, DiskOut, ClassLost];
-const FAIL_REQUESTS: &[FindingCode] = &[WritesRefused, KmsKeyUnavailable, TierFailing, VersionsLost];
+const FAIL_REQUESTS: &[FindingCode] =
+    &[WritesRefused, KmsKeyUnavailable, TierFailing, VersionsLost];
 const SITE_STUCK: &[FindingCode] = &[SiteFailing, SiteRolledBack];
 
 impl FindingCode {

@@ -90,7 +90,7 @@ impl ControlService {
             control: None,
             keyring: None,
             callers: Callers::default(),
-revoked: Callers::default(),
+            revoked: Callers::default(),
             threads: FileThreads::default(),
         }
     }
@@ -264,7 +264,8 @@ impl Service for ControlService {
                 Box::pin(async move {
                     let mut answer = answer.await?;
                     if let Response::ListProcesses(reply) = &mut answer.0 {
-                        reply.own.removed_callers = removed.into_iter().map(|it| it.address).collect();
+                        reply.own.removed_callers =
+                            removed.into_iter().map(|it| it.address).collect();
                     }
                     Ok(answer)
                 })
@@ -275,7 +276,9 @@ impl Service for ControlService {
 
     fn note_connection(&self, caller: &ConnectedMember, is_there: bool) {
         self.callers.note(caller, is_there, Instant::now());
-if self.is_revoked(caller.name.id) { self.revoked.note(caller, is_there, Instant::now()); }
+        if self.is_revoked(caller.name.id) {
+            self.revoked.note(caller, is_there, Instant::now());
+        }
     }
 }
 

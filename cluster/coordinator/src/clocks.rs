@@ -4,9 +4,9 @@
 //! ballots that are ahead of them, but not those that are behind, nor those that they asked for. Pings carry each node's clock,
 //! so a write needs a message of its own only if the last pings are old, or this process's clock has been set since.
 
-use crate::{BucketRef, Coordinator};
 use crate::propose::STRAGGLER;
 use crate::view::Place;
+use crate::{BucketRef, Coordinator};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::RwLock;
 use ringfort_ring::id::{NodeId, Shard};

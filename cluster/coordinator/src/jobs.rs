@@ -99,7 +99,9 @@ impl Coordinator {
         };
         let control = layout.control_ids().0.into_iter();
         let replies = join_all(control.map(|node| timeout(JOB_REPORT_EVERY / 2, send(node)))).await;
-        replies.iter().any(|it| matches!(it, Ok(Ok(_) | Err(CallError::Refused(_)))))
+        replies
+            .iter()
+            .any(|it| matches!(it, Ok(Ok(_) | Err(CallError::Refused(_)))))
     }
 
     /// What [`Self::report_jobs`] would send now; `None` if this process does not report.

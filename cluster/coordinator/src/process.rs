@@ -20,7 +20,7 @@ impl Coordinator {
     pub fn process_report(&self) -> ProcessReport {
         let mut report = ProcessReport {
             clock_ahead_ms: self.clock_ahead_ms().unwrap_or(0),
-failing_jobs: self.jobs().failing(),
+            failing_jobs: self.jobs().failing(),
             ..ProcessReport::default()
         };
         for fill in self.inner.reporters.read().iter() {
@@ -52,7 +52,11 @@ failing_jobs: self.jobs().failing(),
             all.extend(entry.map(|(_, it)| state((id, it.name.clone()), reply.own)));
             all.extend(reply.gateways);
         }
-        all.retain(|it| layout.as_ref().is_none_or(|now| !now.revoked.contains(&it.id)));
+        all.retain(|it| {
+            layout
+                .as_ref()
+                .is_none_or(|now| !now.revoked.contains(&it.id))
+        });
         all.sort_by_key(|it| (it.id, it.age_s));
         all.dedup_by_key(|it| it.id);
         all.sort_by(|one, other| one.name.cmp(&other.name));

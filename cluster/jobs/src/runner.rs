@@ -166,6 +166,33 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_job_keeps_failing_only_while_its_errors_repeat() {
+        let runner = JobRunner::default();
+        let job = || async {
+            for (pause_s, fails, count) in [
+                (0, true, 0),
+                (99, true, 0),
+                (29, true, 0),
+                (1, true, 1),
+                (1, false, 0),
+                (1, true, 0),
+            ] {
+                tokio::time::sleep(std::time::Duration::from_secs(pause_s)).await;
+                if fails {
+                    report::error("no space");
+                }
+                report::pass_finished();
+                if runner.failing().len() != count {
+                    return;
+                }
+            }
+            report::subject("all as expected".to_owned());
+        };
+        runner.supervise("job", job).await;
+        assert!(runner.statuses()[0].subject.is_some(), "{runner:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_job_is_failing_until_a_later_pass_succeeds() {
         use JobState::{Failing, Idle, Running};
         let (runner, states) = (JobRunner::default(), Mutex::new(Vec::new()));

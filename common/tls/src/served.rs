@@ -1,7 +1,7 @@
 //! The certificates of a server. Each can be replaced while the server runs; connections that are open keep theirs.
 
-use crate::{Acceptor, Trust, Unfit};
 use crate::pair::{Fit, Pair};
+use crate::{Acceptor, Trust, Unfit};
 use parking_lot::RwLock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;

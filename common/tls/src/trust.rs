@@ -48,7 +48,10 @@ impl Trust {
         Self::of(trusted, false)
     }
 
-    pub(crate) fn of(trusted: Vec<CertificateDer<'static>>, is_pinned: bool) -> Result<Self, Unfit> {
+    pub(crate) fn of(
+        trusted: Vec<CertificateDer<'static>>,
+        is_pinned: bool,
+    ) -> Result<Self, Unfit> {
         let mut roots = RootCertStore::empty();
         // A machine's list may have some that no library reads.
         let (added, _) = roots.add_parsable_certificates(trusted.iter().cloned());

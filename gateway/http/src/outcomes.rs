@@ -37,13 +37,20 @@ pub(crate) struct Outcomes {
 
 impl Outcomes {
     pub(crate) fn record(&self, it: Outcome<'_>) {
-        let series = if it.is_write { &self.writes } else { &self.reads };
-        // A client can bring `SlowDown` on itself, and a stranger may find a request that trips a bug.
-        let is_throttled = || it.code == ErrorCode::SlowDown.as_str() && !it.cause.contains("disks are full");
+        let series = if it.is_write {
+            &self.writes
+        } else {
+            &self.reads
+        };
+        // A client can bring `SlowDown` and conflicts on itself, and a stranger may find a request that trips a bug.
+        let is_throttled =
+            || it.code == ErrorCode::SlowDown.as_str() && !it.cause.contains("disks are full");
         match it.status {
             ..400 => series.lock().succeed(),
             500 if it.is_signed => series.lock().fail(it.cause),
-            503 if !is_throttled() => series.lock().fail(it.cause),
+            503 if !is_throttled() && !it.cause.contains("concurrent writes") => {
+                series.lock().fail(it.cause)
+            }
             _ => {}
         }
     }
@@ -96,7 +103,10 @@ impl Series {
     }
 
     fn is_well(&self) -> bool {
-        self.ongoing().is_none() && self.succeeded_at.is_some_and(|at| at.elapsed() < FORGOTTEN_AFTER)
+        self.ongoing().is_none()
+            && self
+                .succeeded_at
+                .is_some_and(|at| at.elapsed() < FORGOTTEN_AFTER)
     }
 
     fn lasting(&self) -> Option<Failures> {
@@ -105,5 +115,67 @@ impl Series {
             since_s: first.elapsed().as_secs(),
             ..self.failures.clone()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OK: Outcome<'static> = Outcome {
+        is_write: true,
+        is_signed: false,
+        status: 200,
+        code: "",
+        cause: "",
+    };
+    const FAILED: Outcome<'static> = Outcome { status: 503, ..OK };
+
+    /// Records these requests once a second, and returns whether writes then keep failing.
+    async fn fails_after(outcomes: &Outcomes, seconds: u64, requests: &[Outcome<'_>]) -> bool {
+        for _ in 0..seconds {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            requests.iter().for_each(|it| outcomes.record(*it));
+        }
+        outcomes.report().writes.is_some()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_stores_own_failures_count() {
+        let conflict = ringfort_coordinator::WriteError::Conflict.to_string();
+        let full =
+            ringfort_catalog::failure::refusal(&ringfort_coordinator::WriteError::Full.into());
+        for (status, is_signed, code, cause, counts) in [
+            (403, true, "AccessDenied", "", false),
+            (501, true, "NotImplemented", "", false),
+            (503, true, "SlowDown", "", false),
+            (503, true, "ServiceUnavailable", &*conflict, false),
+            (500, false, "InternalError", "", false),
+            (500, true, "InternalError", "", true),
+            (503, false, "ServiceUnavailable", "", true),
+            (503, true, "SlowDown", &*full.message, true),
+        ] {
+            let request = Outcome {
+                status,
+                is_signed,
+                code,
+                cause,
+                ..OK
+            };
+            let fails = fails_after(&Outcomes::default(), 20, &[request, OK]).await;
+            assert_eq!(fails, counts, "{status} {code}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn brief_failures_never_show_and_lasting_ones_clear() {
+        let outcomes = Outcomes::default();
+        for _ in 0..3 {
+            assert!(!fails_after(&outcomes, 10, &[FAILED; 9]).await);
+            assert!(!fails_after(&outcomes, 12, &[OK]).await);
+        }
+        assert!(fails_after(&outcomes, 13, &[FAILED]).await);
+        assert!(fails_after(&outcomes, 59, &[]).await);
+        assert!(!fails_after(&outcomes, 1, &[]).await);
     }
 }

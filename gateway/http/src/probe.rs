@@ -44,7 +44,8 @@ impl Gateway {
     pub fn start_probe(self: &Arc<Self>, port: PortCheck, shutdown: &watch::Receiver<bool>) {
         let (outcomes, is_draining) = (Arc::clone(&self.outcomes), self.is_draining.subscribe());
         let (coordinator, gateway) = (self.coordinator(), Arc::clone(self));
-        coordinator.add_reporter(move |it| it.s3 = (!*is_draining.borrow()).then(|| outcomes.report()));
+        coordinator
+            .add_reporter(move |it| it.s3 = (!*is_draining.borrow()).then(|| outcomes.report()));
         let job = move || Arc::clone(&gateway).keep_probing(Arc::clone(&port));
         coordinator.jobs().spawn("probe", shutdown, job);
     }
@@ -76,8 +77,10 @@ impl Gateway {
             };
             if let Err(why) = result {
                 outcomes.probes.lock().fail(&why);
-                let leaves = outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
-                let why = "this gateway fails its probe, and another one passes: run `ringfort doctor`";
+                let leaves =
+                    outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
+                let why =
+                    "this gateway fails its probe, and another one passes: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
                 sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
                 continue;
@@ -114,7 +117,13 @@ impl Gateway {
         let verb = if writes { "write" } else { "read" };
         match timeout(WITHIN, self.catalog().probe(writes)).await {
             // These say nothing about this gateway.
-            Ok(Ok(()) | Err(CatalogError::Busy | CatalogError::Write(WriteError::Conflict | WriteError::Full))) => Ok(()),
+            Ok(
+                Ok(())
+                | Err(
+                    CatalogError::Busy
+                    | CatalogError::Write(WriteError::Conflict | WriteError::Full),
+                ),
+            ) => Ok(()),
             Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
             Err(_) => Err(format!("it cannot {verb} within {WITHIN:?}")),
         }
@@ -127,7 +136,9 @@ impl Gateway {
         all.retain(|it| it.age_s <= JOB_REPORT_EVERY.as_secs());
         all.into_iter().any(|it| {
             let is_better = !can_read || (is_ahead && it.report.clock_ahead_ms == 0);
-            it.report.s3.is_some_and(|s3| s3.has_passed && (is_better || s3.has_written))
+            it.report
+                .s3
+                .is_some_and(|s3| s3.has_passed && (is_better || s3.has_written))
         })
     }
 }

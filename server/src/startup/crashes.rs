@@ -44,7 +44,11 @@ impl Starts {
     fn write(&self, note: String) {
         let (lock, (done, written)) = (Arc::clone(&self.0), mpsc::channel());
         let thread = std::thread::Builder::new().spawn(move || done.send(lock.set_note(&note)));
-        let wait = |_| written.recv_timeout(WRITTEN_WITHIN).map_err(std::io::Error::other)?;
+        let wait = |_| {
+            written
+                .recv_timeout(WRITTEN_WITHIN)
+                .map_err(std::io::Error::other)?
+        };
         if let Err(error) = thread.and_then(wait) {
             tracing::warn!(%error, "cannot record this start or stop, so `ringfort doctor` may miscount crashes");
         }

@@ -103,7 +103,7 @@ impl Process {
             stop,
             stop_peers: watch::Sender::new(false),
             acceptor,
-certificates,
+            certificates,
             recorder,
             early_jobs,
         })
@@ -116,7 +116,7 @@ certificates,
             None => parts.gateway.start_common_jobs(&self.stops),
         }
         parts.gateway.coordinator().jobs().adopt(&self.early_jobs);
-super::surroundings::watch(self, parts);
+        super::surroundings::watch(self, parts);
     }
 
     /// Returns the routes of the admin port: the API, metrics and health checks.

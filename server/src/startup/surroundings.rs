@@ -25,19 +25,24 @@ pub(super) fn watch(process: &Process, parts: &Parts) {
     let clock = process.plan.environment.clone();
     if let Some(s3) = &process.s3 {
         let (address, tls, clock) = (s3.address(), tls.clone(), clock.clone());
-        let port: PortCheck = Arc::new(move || Box::pin(ask_port(address, tls.clone(), clock.now_ms() / 1_000)));
+        let port: PortCheck =
+            Arc::new(move || Box::pin(ask_port(address, tls.clone(), clock.now_ms() / 1_000)));
         parts.gateway.start_probe(port, &process.stops);
     }
     let mut folders = vec![process.plan.data.clone()];
     folders.extend(parts.nodes.iter().flat_map(|it| it.folders()).cloned());
     let ((found, error), pulse) = (watch::channel(None), Pulse::new(clock.now_ms()));
     let job = move || watch_folders(folders.clone(), found.clone(), pulse);
-    coordinator.jobs().spawn("watch-folders", &process.stops, job);
+    coordinator
+        .jobs()
+        .spawn("watch-folders", &process.stops, job);
     coordinator.add_reporter(move |report| {
         let now_s = clock.now_ms() / 1_000;
         let pairs = tls.iter().flat_map(|it| it.pairs());
         let ending = pairs.filter(|it| it.lifetime(now_s) != Lifetime::Good);
-        report.certificate = ending.map(|it| (is_valid(&it, now_s), it.not_after_s())).min();
+        report.certificate = ending
+            .map(|it| (is_valid(&it, now_s), it.not_after_s()))
+            .min();
         report.is_clock_unset = now_s < CLOCK_SET_MIN_S;
         report.folder_error.clone_from(&error.borrow());
     });
@@ -51,7 +56,9 @@ async fn ask_port(address: SocketAddr, tls: Option<Arc<Served>>, now_s: u64) -> 
     let hosts: Vec<IpAddr> = match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => vec![Ipv4Addr::LOCALHOST.into()],
         // A container may listen on both families, and have no IPv6 address.
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()],
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
+            vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()]
+        }
         host => vec![host],
     };
     let addresses = Vec::from_iter(hosts.iter().map(|it| SocketAddr::new(*it, address.port())));
@@ -84,7 +91,11 @@ fn folder_error(folders: &[PathBuf]) -> Option<String> {
             Ok(it) if it.f_files > 0 && it.f_favail < FREE_INODES_MIN => "has no free inodes",
             _ if at > 0 => return None,
             Ok(it) if it.f_flag.contains(StatVfsMountFlags::RDONLY) => "is read-only",
-            Ok(it) if it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < FREE_BYTES_MIN => "is full",
+            Ok(it)
+                if it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < FREE_BYTES_MIN =>
+            {
+                "is full"
+            }
             Ok(_) => return None,
             Err(error) => return Some(format!("{}: {error}", folder.display())),
         };

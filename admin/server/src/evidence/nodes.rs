@@ -93,7 +93,8 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
         .filter_map(|(node, reply)| Some((node, reply.ok()?.seen?)));
     let measured: BTreeMap<_, _> = measured.into_iter().flatten().collect();
     let reaches_most = is_majority(layout, |node| measured.contains_key(&node));
-    let (mut cut_off, others): (Vec<_>, Vec<_>) = seen.partition(|(_, view)| reaches_most && !sees_most(layout, view));
+    let (mut cut_off, others): (Vec<_>, Vec<_>) =
+        seen.partition(|(_, view)| reaches_most && !sees_most(layout, view));
     for (_, view) in &mut cut_off {
         view.replication.without_quorum = 0;
     }
@@ -115,7 +116,12 @@ fn is_majority(layout: &Layout, holds: impl Fn(NodeId) -> bool) -> bool {
 
 fn sees_most(layout: &Layout, view: &ClusterHealth) -> bool {
     let is_away = |it| matches!(it, NodeCondition::Down | NodeCondition::Suspect);
-    is_majority(layout, |node| !view.nodes.iter().any(|it| it.node == node && is_away(it.condition)))
+    is_majority(layout, |node| {
+        !view
+            .nodes
+            .iter()
+            .any(|it| it.node == node && is_away(it.condition))
+    })
 }
 
 /// The view of the first conductor that is not stale. That is the acting one, if it is up.
@@ -410,7 +416,7 @@ mod tests {
         let gathered = Gathered {
             measured: BTreeMap::new(),
             seen: Some((node(1), health)),
-cut_off: Vec::new(),
+            cut_off: Vec::new(),
             answering: Vec::new(),
             standings: BTreeMap::new(),
         };

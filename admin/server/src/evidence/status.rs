@@ -87,8 +87,9 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 let disks = nodes.flat_map(|it| &mut it.disks);
                 for it in disks.filter(|it| it.id == disk && it.writes_closed.is_some()) {
                     use DiskFault::{Failed, NotMounted, Unresponsive};
-it.fault = Some(fault);
-it.must_be_kept = status.partitions.without_quorum > 0 || !matches!(fault, Failed | NotMounted | Unresponsive);
+                    it.fault = Some(fault);
+                    it.must_be_kept = status.partitions.without_quorum > 0
+                        || !matches!(fault, Failed | NotMounted | Unresponsive);
                 }
             }
             status.processes = processes;

@@ -45,9 +45,12 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
         status.nodes.iter().filter(|node| node.is_reachable).count(),
         status.nodes.len()
     );
-    vec![
-        Claim::confirmed(ClaimKind::Cluster, "", cluster, status.at_ms),
-    ]
+    vec![Claim::confirmed(
+        ClaimKind::Cluster,
+        "",
+        cluster,
+        status.at_ms,
+    )]
 }
 
 /// Names, separated by commas.
@@ -108,7 +111,10 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         ),
     };
     let members = status.nodes.iter().filter(|it| it.watch.standing != "out");
-    let (reached, all) = (members.clone().filter(|it| it.is_reachable).count(), members.count());
+    let (reached, all) = (
+        members.clone().filter(|it| it.is_reachable).count(),
+        members.count(),
+    );
     let view = match 2 * reached <= all {
         true => format!(
             " This is the view of a minority, {reached} of {all} nodes. If the others run, they may be serving: run `ringfort \
@@ -361,7 +367,8 @@ fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for name in &status.cut_off {
         let what = format!("Node {name} answers, but cannot call most of the other nodes.");
-        let remedy = format!("Check the firewall and the name servers of {name}. The other nodes are up.");
+        let remedy =
+            format!("Check the firewall and the name servers of {name}. The other nodes are up.");
         findings.push(problem(FindingCode::NodeCutOff, name, what, remedy).passing());
     }
     if !status.is_ready && status.partitions.without_quorum == 0 {

@@ -62,7 +62,8 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
     let remedy = remedy.unwrap_or_else(|| remedy_for_dead(status, node, disk));
     let mut finding = problem(code, &disk.id, what, remedy);
     if disk.fault == Some(DiskFault::Unconfirmed) {
-        let is_stuck = |it: &ProcessState| it.report.folder_error.is_some() && !it.report.nodes.is_empty();
+        let is_stuck =
+            |it: &ProcessState| it.report.folder_error.is_some() && !it.report.nodes.is_empty();
         let cause = match status.processes.iter().any(is_stuck) {
             true => FindingCode::FolderUnwritable,
             false => FindingCode::ControlWithoutMajority,
@@ -183,10 +184,14 @@ fn remedy_for_dead(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -
             "A recovery gave it up, so it is never used again. Keep it until you have checked your data, then run `ringfort layout \
              apply --remove {short}`."
         ),
-        (false, 1..) if !is_out && (status.partitions.without_quorum > 0 || status.may_need_old_disks()) => format!(
-            "Check the device and its mount, then restart {node}. Do not empty or replace it: it may hold the last copy of some \
+        (false, 1..)
+            if !is_out && (status.partitions.without_quorum > 0 || status.may_need_old_disks()) =>
+        {
+            format!(
+                "Check the device and its mount, then restart {node}. Do not empty or replace it: it may hold the last copy of some \
              data. If it stays broken, `ringfort unsafe-recover --dry-run` shows what would be lost."
-        ),
+            )
+        }
         (false, _) if is_out && status.may_need_old_disks() => format!(
             "Do not empty or remove it while data is lost. If {node} can read it, it hands over what is missing within two minutes."
         ),

@@ -264,7 +264,9 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     // A gateway has compared its clock with those of most nodes.
     clocks[1..].sort_unstable();
     let usual_ms = clocks[clocks.len() / 2].0;
-    for it in running(status).filter(|it| it.report.nodes.is_empty() && it.report.clock_ahead_ms != 0) {
+    for it in
+        running(status).filter(|it| it.report.nodes.is_empty() && it.report.clock_ahead_ms != 0)
+    {
         clocks.push((usual_ms.saturating_add(it.report.clock_ahead_ms), &it.name));
     }
     let (Some(first), Some(last)) = (clocks.iter().min(), clocks.iter().max()) else {

@@ -23,7 +23,8 @@ fn unreported(status: &ClusterStatus) -> Option<&str> {
     let ids = processes.flat_map(|it| it.report.nodes.iter().chain([&it.id]));
     let ids: Vec<_> = ids.map(ToString::to_string).collect();
     let (mut nodes, mut gateways) = (status.nodes.iter(), status.gateways.iter());
-    let node = nodes.find(|it| it.is_reachable && it.watch.standing != "out" && !ids.contains(&it.id));
+    let node =
+        nodes.find(|it| it.is_reachable && it.watch.standing != "out" && !ids.contains(&it.id));
     let gateway = gateways.find(|it| it.is_connected && !ids.contains(&it.id));
     node.map(|it| &*it.name).or(gateway.map(|it| &*it.address))
 }
@@ -33,26 +34,39 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         if let Some(it) = &s3.probes {
             let (age, cause) = (span(it.since_s), &it.cause);
             let what = format!("S3 has not worked at {name} for {age}: {cause}.");
-            let remedy = format!("Read the log of {name}, and check its network. If that shows nothing, restart it.");
+            let remedy = format!(
+                "Read the log of {name}, and check its network. If that shows nothing, restart it."
+            );
             findings.push(problem(ProbeFailing, name, what, remedy).passing());
         }
         let kinds = [("Reads", &s3.reads), ("Writes", &s3.writes)];
         let said = kinds.into_iter().filter_map(|(kind, failures)| {
             let it = failures.as_ref()?;
-            let (failed, all, age) = (it.failed, it.failed.saturating_add(it.succeeded), span(it.since_s));
+            let (failed, all, age) = (
+                it.failed,
+                it.failed.saturating_add(it.succeeded),
+                span(it.since_s),
+            );
             let cause = it.cause.trim_end_matches('.');
-            Some(format!("{kind} fail at {name}: {failed} of {all} in the last {age} ({cause})."))
+            Some(format!(
+                "{kind} fail at {name}: {failed} of {all} in the last {age} ({cause})."
+            ))
         });
-        let remedy = format!("Remove that cause; the log of {name} names the requests. This clears within a minute of the last failure.");
+        let remedy = format!(
+            "Remove that cause; the log of {name} names the requests. This clears within a minute of the last failure."
+        );
         let what = said.reduce(|reads, writes| format!("{reads} {writes}"));
         findings.extend(what.map(|what| problem(RequestsFailing, name, what, remedy)));
     }
     // Gateways report to the control set, which forgets them when it restarts. One that has just stopped may be restarting.
-    let has_listened = |it: &NodeState| status.control.answering.contains(&it.name) && it.uptime_s > Some(SILENT_AFTER_S);
+    let has_listened = |it: &NodeState| {
+        status.control.answering.contains(&it.name) && it.uptime_s > Some(SILENT_AFTER_S)
+    };
     let may_serve = running(status).any(|it| it.report.s3.is_some() || it.report.nodes.is_empty());
     if !may_serve && unreported(status).is_none() && status.nodes.iter().any(has_listened) {
         let remedy = "Start a gateway, or restart a node with --s3-listen: a node does not remember that flag.";
-        findings.push(problem(S3NotServed, "", "No process serves S3.".to_owned(), remedy).passing());
+        findings
+            .push(problem(S3NotServed, "", "No process serves S3.".to_owned(), remedy).passing());
     }
 }
 
@@ -60,14 +74,21 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
     let failing = ports(status).find(|(_, s3)| !s3.has_passed);
     let why = match (unreported(status), failing, ports(status).count()) {
-        (Some(name), ..) => format!("{name} has sent no report: it has just started, or runs an older release."),
+        (Some(name), ..) => {
+            format!("{name} has sent no report: it has just started, or runs an older release.")
+        }
         (_, Some((name, _)), _) => format!("{name} has not passed its last probe."),
         (.., 0) => "No process has reported that it serves S3.".to_owned(),
         (.., count) => {
             let evidence = format!(
                 "{count} of {count} S3 ports pass their probes, and no requests keep failing. All partitions have a quorum."
             );
-            return vec![Claim::confirmed(ClaimKind::Serving, "", evidence, status.at_ms)];
+            return vec![Claim::confirmed(
+                ClaimKind::Serving,
+                "",
+                evidence,
+                status.at_ms,
+            )];
         }
     };
     vec![Claim::unknown(ClaimKind::Serving, "", why, None, false)]
@@ -81,7 +102,11 @@ pub fn with_own_clock(mut report: Diagnosis, now_ms: u64) -> Diagnosis {
         return report;
     }
     let (there, here) = (moment(report.at_ms), moment(now_ms));
-    let what = format!("The store's clock shows {there}, but this machine's shows {here}: requests from here get 403.");
-    report.findings.push(problem(ClockWrong, "", what, SET_THE_CLOCK));
+    let what = format!(
+        "The store's clock shows {there}, but this machine's shows {here}: requests from here get 403."
+    );
+    report
+        .findings
+        .push(problem(ClockWrong, "", what, SET_THE_CLOCK));
     conclude(report)
 }

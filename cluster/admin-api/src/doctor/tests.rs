@@ -4,6 +4,7 @@
 mod evidence;
 mod redundancy;
 mod report;
+mod serving;
 mod table;
 
 use super::*;

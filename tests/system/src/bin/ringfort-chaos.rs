@@ -43,6 +43,9 @@ struct Options {
     /// Only these: `kill,loss+power-loss`; `calm` is none
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Only the incidents that test `ringfort doctor`. Any other fault does so too if it lasts 30 seconds
+    #[arg(long)]
+    incidents: bool,
     /// All pairs too, in an order drawn by the seed, or so many of them
     #[arg(long, num_args = 0..=1, default_missing_value = "1000000")]
     pairs: Option<usize>,
@@ -103,7 +106,11 @@ struct Options {
 fn main() -> ExitCode {
     let options = Options::parse();
     if options.list {
-        for nemesis in Nemesis::ALL.into_iter().chain([Nemesis::LyingDisks]) {
+        for nemesis in Nemesis::ALL
+            .into_iter()
+            .chain(Nemesis::INCIDENTS)
+            .chain([Nemesis::LyingDisks])
+        {
             println!("{:<18} {}", nemesis.name(), nemesis.what());
         }
         return ExitCode::SUCCESS;
@@ -187,6 +194,9 @@ fn entries(options: &Options, seed: u64) -> Result<Vec<Entry>, String> {
         let mut nemeses = nemeses.map(parse).collect::<Result<Vec<_>, _>>()?;
         nemeses.sort_by_key(|it| !it.strikes_first());
         entries.push((nemeses, 1));
+    }
+    if options.incidents {
+        entries.extend(Nemesis::INCIDENTS.map(|it| (vec![it], 1)));
     }
     if options.power_cuts > 0 {
         entries.push((vec![Nemesis::PowerLossAll], options.power_cuts));

@@ -1,5 +1,6 @@
 //! Machines that are a cluster, made as a user makes one: `ringfort cluster init`, nodes, gateways.
 
+mod health;
 mod replicas;
 mod restarts;
 

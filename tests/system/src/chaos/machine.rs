@@ -76,6 +76,14 @@ impl Machine {
         self.process.kill();
     }
 
+    /// SIGTERM.
+    ///
+    /// # Errors
+    /// It does not run.
+    pub fn stop(&mut self) -> Result<(), String> {
+        self.process.stop()
+    }
+
     /// SIGSTOP.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use super::machine::Machine;
 use super::network::Fault;
 use super::segments;
 use super::trace::Trouble;
+use crate::clients::witness::SHOWS_WITHIN;
 use crate::random::Random;
 use std::time::{Duration, Instant};
 
@@ -50,6 +51,14 @@ pub enum Nemesis {
     FiveReplicas,
     Drain,
     LyingDisks,
+    RollingRestart,
+    Strangers,
+    NoGateway,
+    CrashLoop,
+    CallsBlocked,
+    LargePackets,
+    ClockAhead,
+    Clock1970,
 }
 
 /// Who suffers.
@@ -119,6 +128,30 @@ impl Nemesis {
         Self::ClockFarGateway,
         Self::Drain,
     ];
+
+    /// Those that test the health report, and last long enough for that.
+    pub const INCIDENTS: [Self; 8] = [
+        Self::RollingRestart,
+        Self::Strangers,
+        Self::NoGateway,
+        Self::CallsBlocked,
+        Self::LargePackets,
+        Self::ClockAhead,
+        Self::Clock1970,
+        Self::CrashLoop,
+    ];
+
+    /// The problem that the health report must have.
+    #[must_use]
+    pub const fn finding(self) -> Option<&'static str> {
+        Some(match self {
+            Self::NoGateway => "s3-not-served",
+            Self::CrashLoop => "process-crashing",
+            Self::CallsBlocked => "node-cut-off",
+            Self::ClockAhead => "clocks-astray",
+            _ => return None,
+        })
+    }
 
     /// Its name.
     #[must_use]
@@ -205,6 +238,23 @@ impl Nemesis {
                 "the number of replicas goes to 5, and back",
             ),
             Self::Drain => ("drain", "a node gives up what it holds, and takes it back"),
+            Self::RollingRestart => (
+                "rolling-restart",
+                "each process is stopped and started in turn",
+            ),
+            Self::Strangers => ("strangers", "a flood of requests gets 403"),
+            Self::NoGateway => ("no-gateway", "all gateways are stopped"),
+            Self::CrashLoop => (
+                "crash-loop",
+                "a node is killed five times, and is back at once",
+            ),
+            Self::CallsBlocked => (
+                "calls-blocked",
+                "a firewall stops the conductor's own calls",
+            ),
+            Self::LargePackets => ("large-packets", "a gateway's large packets reach no node"),
+            Self::ClockAhead => ("clock-ahead", "a gateway's clock is 30 s ahead"),
+            Self::Clock1970 => ("clock-1970", "a gateway's clock shows 1970"),
             Self::LyingDisks => (
                 "lying-disks",
                 "all machines lose power, and no sync was ever done: writes must be lost, or nothing is tested here",
@@ -216,7 +266,7 @@ impl Nemesis {
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let all = Self::ALL.into_iter().chain([Self::LyingDisks]);
-        all.into_iter().find(|it| it.name() == name)
+        all.chain(Self::INCIDENTS).find(|it| it.name() == name)
     }
 
     /// Who suffers.
@@ -227,9 +277,14 @@ impl Nemesis {
             | Self::PauseGateway
             | Self::PartitionGateway
             | Self::ClockGateway
+            | Self::LargePackets
+            | Self::ClockAhead
+            | Self::Clock1970
             | Self::ClockFarGateway => Suffers::Gateway,
             Self::OneReplica | Self::FiveReplicas => Suffers::Nobody,
-            Self::PowerLossAll | Self::LyingDisks | Self::ClockAll => Suffers::Everybody,
+            Self::PowerLossAll | Self::LyingDisks | Self::ClockAll | Self::NoGateway => {
+                Suffers::Everybody
+            }
             Self::Drain | Self::ClockSkew => Suffers::Bystander,
             _ => Suffers::Node,
         }
@@ -243,10 +298,12 @@ impl Nemesis {
 
     /// How long it has to last before a node feels it, whatever is asked for.
     #[must_use]
-    pub const fn lasts_at_least(self) -> Duration {
+    pub fn lasts_at_least(self) -> Duration {
         match self {
             // A node looks for room every two seconds, and for each new segment.
             Self::DiskFull => Duration::from_secs(5),
+            // A process takes a second to see its new clock.
+            _ if Self::INCIDENTS.contains(&self) => SHOWS_WITHIN + Duration::from_secs(3),
             _ => Duration::ZERO,
         }
     }
@@ -274,7 +331,7 @@ impl Nemesis {
         match self {
             Self::ClockSkew => cluster.nodes[victims.bystander].take_clock(),
             Self::ClockJump | Self::ClockFar => cluster.nodes[victims.node].take_clock(),
-            Self::ClockGateway | Self::ClockFarGateway => {
+            Self::ClockGateway | Self::ClockFarGateway | Self::ClockAhead | Self::Clock1970 => {
                 cluster.gateways[victims.gateway].take_clock()
             }
             // The replica that stays must not be one that an earlier round has let rot.
@@ -322,6 +379,10 @@ impl Nemesis {
         }
         match self {
             Self::Drain => return cluster.drain(victims.bystander),
+            Self::RollingRestart => return cluster.restart_in_turn(),
+            Self::CrashLoop => return cluster.crash_repeatedly(victims.node),
+            Self::CallsBlocked => return cluster.conductor()?.strike_wire(&Fault::NoCalls),
+            Self::NoGateway => return cluster.gateways.iter_mut().try_for_each(Machine::stop),
             Self::OneReplica => return cluster.change_replicas(1),
             Self::FiveReplicas => return cluster.change_replicas(5),
             Self::SmallFiles => return cluster.damage_small_file(victims.node, random),
@@ -396,7 +457,18 @@ impl Nemesis {
                 let (low, high) = random.pick(&[(2, 14), (20, 12 * 60), (24 * 60, 72 * 60)]);
                 machine.move_clock(millis(random, low * 60_000, high * 60_000))
             }
+            Self::LargePackets => machine.strike_wire(&Fault::SmallPacketsOnly),
+            Self::ClockAhead => machine.move_clock(30_000),
+            Self::Clock1970 => {
+                let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+                machine.move_clock(86_400_000 - i64::try_from(now.as_millis()).unwrap_or(0))
+            }
             Self::PowerLossAll
+            | Self::RollingRestart
+            | Self::Strangers
+            | Self::CrashLoop
+            | Self::CallsBlocked
+            | Self::NoGateway
             | Self::LyingDisks
             | Self::ClockAll
             | Self::Drain

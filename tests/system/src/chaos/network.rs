@@ -26,6 +26,10 @@ pub enum Fault {
     CutFrom(Vec<Ipv4Addr>),
     /// Three packets of ten are lost, each way.
     Lossy,
+    /// It answers other machines, but cannot call them.
+    NoCalls,
+    /// Its large packets to nodes vanish, as with a wrong MTU.
+    SmallPacketsOnly,
     /// It is pulled.
     Pulled,
     /// 2 Mbit/s, each way.
@@ -102,6 +106,10 @@ impl Place {
             Fault::Lossy => {
                 self.drop_packets("in", &format!("ip saddr != {BRIDGE} {LOSS}"))?;
                 self.drop_packets("out", &format!("ip daddr != {BRIDGE} {LOSS}"))
+            }
+            Fault::NoCalls => self.drop_packets("out", &format!("tcp dport {PORT}")),
+            Fault::SmallPacketsOnly => {
+                self.drop_packets("out", &format!("tcp dport {PORT} meta length > 1400"))
             }
             Fault::Pulled => tool::run(&format!("ip link set to-{} down", self.name)).map(drop),
             Fault::Narrow => {

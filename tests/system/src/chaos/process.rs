@@ -101,6 +101,16 @@ impl Process {
         }
     }
 
+    /// SIGTERM, and waits until it has ended.
+    ///
+    /// # Errors
+    /// It does not run.
+    pub fn stop(&mut self) -> Result<(), String> {
+        self.signal("TERM")?;
+        let ended = self.child.take().map(|mut child| child.wait()).transpose();
+        ended.map(drop).map_err(|error| error.to_string())
+    }
+
     /// Sends a signal, such as `STOP`.
     ///
     /// # Errors

@@ -12,10 +12,11 @@ use crate::clients::beside::{self, Beside};
 use crate::clients::client::{Client, Request};
 use crate::clients::reach::OverTcp;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
+use crate::clients::witness::{self, SHOWS_WITHIN};
 use crate::random::Random;
 use crate::recorded::line::Line;
 use crate::recorded::{Report, check};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use http::Method;
 use ringfort_wire::environment::Environment;
 use std::fs::File;
@@ -155,14 +156,14 @@ impl Rounds {
 
         let from = self.clients.stamp();
         let mut unserved = None;
+        let at_least = nemeses.iter().map(|it| it.lasts_at_least());
+        let lasts = at_least.fold(self.settings.lasts, Duration::max);
         for time in 0..times {
             if skipped.is_none() {
                 skipped = self.strike(&strikes).err();
             }
             if skipped.is_none() {
-                let at_least = nemeses.iter().map(|it| it.lasts_at_least());
-                let lasts = at_least.fold(self.settings.lasts, Duration::max);
-                std::thread::sleep(lasts);
+                unserved = unserved.or(self.endure(nemeses, lasts).err());
                 let served = self.serves(nemeses, victims, &register, from);
                 unserved = unserved.or(served.err());
                 if nemeses.iter().any(|it| it.suffers() == Suffers::Nobody)
@@ -190,6 +191,9 @@ impl Rounds {
             Some(format!("after it was mended: {}", written.err()?))
         });
 
+        if lasts >= SHOWS_WITHIN {
+            broken = broken.or_else(|| self.cluster.await_clear(ended).err());
+        }
         if nemeses.contains(&Nemesis::ClockAll) {
             // What its disk has recorded is still of the wrong time.
             broken = broken.or(self.restart(victims.node).err());
@@ -262,6 +266,27 @@ impl Rounds {
         wrong.extend(scrubbed.err());
         wrong.extend(self.misdeeds(&[]));
         (self.archive.keys(), wrong)
+    }
+
+    /// Lets the faults last. If that is long enough, the health report must agree with an independent client.
+    fn endure(&self, nemeses: &[Nemesis], lasts: Duration) -> Result<(), String> {
+        if lasts < SHOWS_WITHIN {
+            std::thread::sleep(lasts);
+            return Ok(());
+        }
+        let has_strangers = nemeses.contains(&Nemesis::Strangers);
+        let flood = witness::flood(
+            &self.clients,
+            BUCKET,
+            Duration::from_millis(10),
+            lasts * u32::from(has_strangers),
+        );
+        let watch = witness::watch(&self.clients, BUCKET, [100, 300_000], lasts);
+        let (refused, failure) = self.runtime.block_on(join(flood, watch));
+        if has_strangers && refused == 0 {
+            return Err("no stranger got 403".to_owned());
+        }
+        self.cluster.check_report(nemeses, failure.as_deref())
     }
 
     /// While the faults last, and a majority of everything is well, every key is read, every listing is whole and writes are
@@ -406,7 +431,11 @@ impl Rounds {
         let mut misdeeds = self.cluster.misdeeds();
         // A gateway can be out by more than a quarter of an hour. When all clocks jump, that is for a moment: one is told
         // to be behind when the next is ahead.
-        let far = [Nemesis::ClockAll, Nemesis::ClockFarGateway];
+        let far = [
+            Nemesis::ClockAll,
+            Nemesis::ClockFarGateway,
+            Nemesis::Clock1970,
+        ];
         misdeeds.extend(match nemeses.iter().any(|it| far.contains(it)) {
             true => self.clients.take_surprises_of_wrong_clocks(),
             false => self.clients.take_surprises(),

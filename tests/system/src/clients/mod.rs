@@ -31,6 +31,7 @@ pub mod reach;
 pub mod register;
 pub mod rounds;
 pub mod versioned;
+pub mod witness;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]

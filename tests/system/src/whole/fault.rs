@@ -72,6 +72,8 @@ pub enum Fault {
     Drain,
     /// The cluster rebalances, or converts its bodies to another code. Nothing is wrong.
     Reshaped,
+    /// Clients fail for half a minute, while every node and disk is well.
+    Unserved,
     /// Another store does not answer.
     StoreDown,
     /// Another store loses requests and answers.
@@ -129,6 +131,7 @@ impl Fault {
         Self::ThinMargin,
         Self::Drain,
         Self::Reshaped,
+        Self::Unserved,
         Self::StoreDown,
         Self::StoreFlaky,
         Self::StoreDenies,
@@ -199,7 +202,7 @@ impl Fault {
 
     /// Whether it waits until the clients have finished and the cluster is at rest.
     pub(super) fn is_staged(self) -> bool {
-        Self::STAGED.iter().any(|(fault, _)| *fault == self)
+        self == Self::Unserved || Self::STAGED.iter().any(|(fault, _)| *fault == self)
     }
 
     /// Whether a disk may lose what it had synced.

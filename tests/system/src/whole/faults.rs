@@ -339,6 +339,7 @@ impl<'a> Faults<'a> {
             }
             Fault::LostChunk
             | Fault::LostKey
+            | Fault::Unserved
             | Fault::StoppedNode
             | Fault::ThinMargin
             | Fault::Drain

@@ -15,6 +15,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_feed::Consumer;
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_gateway::probe::{self, PortCheck};
 use ringfort_ring::id::NodeId;
 use ringfort_wire::message::TrafficCounts;
 use ringfort_wire::transport::Transport;
@@ -123,6 +124,9 @@ impl GatewayMachine {
             gateway.objects().feeds().register(Arc::clone(consumer));
         }
         gateway.start_background(&stops);
+        let name = super::network::short(self.id);
+        process.spawn(Coordinator::clone(gateway.coordinator()).report_jobs(self.id, name));
+        gateway.start_probe(own_port(&gateway, &stops), &stops);
         self.running = Some((process, gateway));
     }
 
@@ -155,6 +159,15 @@ impl GatewayMachine {
         process.spawn(serving);
         Ok(Box::new(here))
     }
+}
+
+fn own_port(gateway: &Arc<Gateway>, stops: &watch::Receiver<bool>) -> PortCheck {
+    let (gateway, stops) = (Arc::clone(gateway), stops.clone());
+    Arc::new(move || {
+        let (here, there) = tokio::io::duplex(PIPE_BYTES);
+        tokio::spawn(Arc::clone(&gateway).serve_connection(there, stops.clone()));
+        Box::pin(probe::ask(here))
+    })
 }
 
 /// The gateways of a run, as clients reach them.

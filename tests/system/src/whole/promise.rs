@@ -51,6 +51,7 @@ promises! {
     ReportConsistent: "a report agrees with itself",
     NoFalseAlarm: "a healthy store shows no problem and no loss",
     ReportClears: "the report clears after the last fault",
+    FailuresReported: "requests that fail for 30 s are in the report",
     MarginHolds: "as many nodes can fail as the report says",
     LossReported: "a lost chunk or key stays in the report",
     DrainEmpties: "a drain succeeds only if the node is empty",

@@ -23,6 +23,7 @@ mod relocation;
 mod replication;
 mod requests;
 mod rewrites;
+mod serving;
 mod simulation;
 mod stale_buckets;
 mod stamps;

@@ -1,6 +1,7 @@
 //! Every row of the table of findings, from the evidence that causes it.
 
 use super::evidence::*;
+use super::serving::{failures, port, process, stop_s3};
 use super::{die, healthy, node};
 use crate::claim::ClaimState;
 use crate::damage::DamageCause;
@@ -37,6 +38,20 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         NotFormed => it.cluster_id = None,
         PartitionsWithoutQuorum => it.partitions.without_quorum = 1,
         WritesRefused => it.partitions.without_room = 1,
+        S3NotServed => stop_s3(it),
+        ProbeFailing => port(it).probes = failures(error),
+        RequestsFailing => port(it).writes = failures(error),
+        CertificateInvalid => process(it).report.certificate = Some((false, 1)),
+        CertificateExpiring => process(it).report.certificate = Some((true, 1)),
+        ClockWrong => process(it).report.is_clock_unset = true,
+        JobFailing => {
+            process(it).report.failing_jobs = vec![("compact".into(), false, error.into())]
+        }
+        NodeCutOff => it.cut_off.push("n1".into()),
+        RemovedNodeRunning => process(it).report.removed_callers.push("host".into()),
+        GatewaySilent => process(it).age_s = LONG,
+        ProcessCrashing => process(it).report.crashes_s_ago = vec![30, 20, 10],
+        FolderUnwritable => process(it).report.folder_error = why,
         VersionsLost => damage(it, DamageCause::BodyLost),
         TieredBodiesLost => damage(it, DamageCause::TieredBodyLost),
         VersionsLackKey => damage(it, DamageCause::KeyMissing),

@@ -53,6 +53,8 @@ impl Nemesis {
         matches!(
             self,
             Self::ClockJump
+                | Self::ClockAhead
+                | Self::Clock1970
                 | Self::ClockGateway
                 | Self::ClockAll
                 | Self::ClockFar

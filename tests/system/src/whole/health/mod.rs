@@ -3,7 +3,7 @@
 //! - `checker`: reads reports, and waits for them; `consistency`: what holds of each;
 //! - `census`, `holdings`: the truth about versions and chunks; `periods`: the time within which each loss must show;
 //! - `stage`: strikes a green cluster with one fault, so that the truth is known exactly;
-//! - `margin`, `moves`, `lost_chunk`, `lost_key`: those faults.
+//! - `margin`, `moves`, `lost_chunk`, `lost_key`, `unserved`: those faults.
 
 mod census;
 mod checker;
@@ -15,9 +15,11 @@ mod margin;
 mod moves;
 mod periods;
 mod stage;
+mod unserved;
 
 pub use census::VersionName;
 pub use checker::Checker;
+pub use unserved::Unserved;
 
 use super::fault::Fault;
 use super::length::Ending;
@@ -53,6 +55,8 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
     if random.chance(650) && may_add {
         let index = random.weighted(&Fault::STAGED.map(|(_, weight)| weight));
         settings.faults.push(Fault::STAGED[index].0);
+    } else if random.chance(300) && may_add {
+        settings.faults.push(Fault::Unserved);
     }
     let can_stage = settings.final_level() >= SHARED_DAMAGE_LOG;
     settings.faults.retain(|it| can_stage || !it.is_staged());

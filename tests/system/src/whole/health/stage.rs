@@ -3,7 +3,7 @@
 use super::census::{self, VersionName};
 use super::checker::{Checker, POLL_EVERY, summary};
 use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
-use super::{Health, SHARED_DAMAGE_LOG};
+use super::{Health, SHARED_DAMAGE_LOG, Unserved};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
@@ -62,6 +62,12 @@ impl<'a> Stage<'a> {
             Fault::ThinMargin => (Promise::MarginHolds, Box::pin(self.thin_margin()).await),
             Fault::Drain => (Promise::DrainEmpties, Box::pin(self.drain()).await),
             Fault::Reshaped => (Promise::NoFalseAlarm, Box::pin(self.reshape()).await),
+            Fault::Unserved => {
+                let cause = self.random.pick(&Unserved::ALL);
+                self.note(&format!("{cause:?}"));
+                let checked = cause.check(self.run.cluster, self.run.clients, BUCKET);
+                (Promise::FailuresReported, Box::pin(checked).await.map(drop))
+            }
             other => return Err(format!("{other:?} is not staged")),
         };
         report.check(promise, outcome);

@@ -2,10 +2,8 @@
 
 use super::*;
 use ringfort_admin_server::TrafficReporter;
-use ringfort_coordinator::Coordinator;
 use ringfort_rewrite::RewriteAction::Reencrypt;
 use ringfort_rewrite::rewrite_version;
-use ringfort_ring::id::NodeId;
 use ringfort_tests::whole::gateway::busy_traffic;
 use ringfort_wire::message::TrafficCounts;
 use tokio::time::Instant;
@@ -30,7 +28,6 @@ fn a_gateway_without_clients_yields_to_those_of_another_until_they_leave() {
             let gateway = store.cluster.gateways.0[1].lock();
             Arc::clone(gateway.running.as_ref().unwrap().1.coordinator())
         };
-        tokio::spawn(Coordinator::clone(&own).report_jobs(NodeId::from_u128(99), "g".to_owned()));
         tokio::spawn(TrafficReporter::default().run(own, TrafficCounts::default));
         let clients = tokio::spawn(TrafficReporter::default().run(other, busy_traffic));
         pass_seconds(5).await;

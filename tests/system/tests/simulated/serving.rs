@@ -1,0 +1,86 @@
+//! The health report follows what clients get.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use ringfort_admin_api::claim::ClaimKind;
+use ringfort_admin_api::health::Diagnosis;
+use ringfort_tests::clients::client::create_bucket;
+use ringfort_tests::clients::witness::{SHOWS_WITHIN, flood};
+use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::health::{Checker, Unserved};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const BUCKET: &str = "served";
+
+fn causes(report: &Diagnosis) -> Vec<&str> {
+    let problems = report.causes().filter(|it| it.is_problem);
+    problems.map(|it| it.code.as_str()).collect()
+}
+
+fn check(fault: Unserved, code: &'static str) {
+    on_cluster(1, async move |cluster| {
+        let clients = cluster.clients(1);
+        create_bucket(&clients, BUCKET).await.unwrap();
+        let checker = Checker::new(&cluster);
+        checker.await_green(SHOWS_WITHIN).await.unwrap();
+        let report = Box::pin(fault.check(&cluster, &clients, BUCKET)).await;
+        let report = report.unwrap().expect("requests fail");
+        assert_eq!(causes(&report)[0], code, "{:#?}", report.findings);
+    });
+}
+
+#[test]
+fn a_gateway_whose_clock_is_ahead_leaves_the_load_balancer() {
+    check(Unserved::ClockAhead, "clocks-astray");
+}
+
+#[test]
+fn a_gateway_that_reaches_no_node_is_missed() {
+    check(Unserved::CutOff, "gateway-silent");
+}
+
+#[test]
+fn large_writes_that_fail_show_among_small_ones_that_succeed() {
+    check(Unserved::LargeWrites, "requests-failing");
+}
+
+#[test]
+fn gateways_that_all_fail_stay_in_the_load_balancer() {
+    check(Unserved::AllWrites, "probe-failing");
+}
+
+#[test]
+fn strangers_raise_no_alarm_and_the_probe_writes_nothing() {
+    on_cluster(1, async |cluster| {
+        let (clients, checker) = (cluster.clients(1), Checker::new(&cluster));
+        checker.await_green(SHOWS_WITHIN).await.unwrap();
+        // A probe that wrote would fail.
+        cluster.world.network.lose_answers("Accept");
+        let refused = flood(&clients, BUCKET, Duration::from_secs(1), SHOWS_WITHIN).await;
+        assert!(refused > 50, "{refused}");
+        let serving = checker.await_confirmed(ClaimKind::Serving, "", Duration::ZERO);
+        serving.await.unwrap();
+    });
+}
+
+#[test]
+fn a_conductor_that_cannot_call_out_is_not_believed() {
+    on_cluster(1, async |cluster| {
+        let checker = Checker::new(&cluster);
+        checker.await_green(SHOWS_WITHIN).await.unwrap();
+        let (control, _) = cluster.layout().unwrap().control_ids();
+        // A cut would stop its answers too, so the others miss it as well.
+        for other in &control[1..] {
+            cluster.world.network.cut(control[0], *other);
+        }
+        sleep(Duration::from_secs(10)).await;
+        let report = checker.report().await.unwrap();
+        let found = causes(&report);
+        assert!(found.contains(&"node-cut-off"), "{:#?}", report.findings);
+        assert!(
+            !format!("{report:?}").contains("unsafe-recover"),
+            "{found:?}"
+        );
+    });
+}
