@@ -8,19 +8,20 @@ use crate::folder::{self, remembered_path};
 use crate::node::{NodeArgs, remembered_disks};
 use crate::server::{self, restored};
 use crate::settings::absolute;
-use ringfort_admin_api::figures::moment;
 use ringfort_control::disk_layout;
-use ringfort_control::file::{self, Secrecy};
+use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::control::place;
-use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
 use ringfort_ring::restore::LEVEL;
-use ringfort_storage_node::folders::{Held, counted_on, look_into};
+use ringfort_storage_node::folders::{Held, look_into};
 use serde::Serialize;
-use std::io::{self, ErrorKind};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,22 +49,17 @@ pub fn restore(
 ) -> Result<RestoreReport, Failure> {
     let data = &absolute(data)?;
     let demo_disks = server::disks_of(data)?;
-    let folders = match named {
+    let folders: Vec<PathBuf> = match named {
         [] if demo_disks.is_empty() => remembered(data)?,
         [] => demo_disks.clone(),
-        named => named
-            .iter()
-            .map(|it| absolute(it))
-            .collect::<Result<_, _>>()?,
+        named => Result::from_iter(named.iter().map(|it| absolute(it)))?,
     };
     let mut disks = folders.clone();
     disks.retain(|it| matches!(look_into(it), Held::Disk(_) | Held::Unknown));
     if disks.is_empty() {
         let why = "put the copy back first, or name the node's data disks with --disk";
-        return Err(Failure::usage(format!(
-            "{} holds no disk: {why}",
-            folders[0].display()
-        )));
+        let first = folders[0].display();
+        return Err(Failure::usage(format!("{first} holds no disk: {why}")));
     }
     let _lock = folder::open(data)?;
     let mut homes = restored::copies(&disks);
@@ -96,34 +92,12 @@ pub fn restore(
     for home in &homes {
         LayoutCopy::restore(home, &layout).map_err(Failure::start)?;
     }
-    let demo_nodes = demo_disks
-        .iter()
-        .filter_map(|it| it.parent())
-        .filter(|it| it.is_dir());
-    for folder in demo_nodes.chain([data.as_path()]) {
+    let demo_nodes = demo_disks.iter().filter_map(|it| it.parent());
+    for folder in demo_nodes.filter(|it| it.is_dir()).chain([data.as_path()]) {
         ringfort_control::restored::mark(folder).map_err(Failure::start)?;
     }
 
-    let own = layout
-        .nodes
-        .iter()
-        .filter(|it| is_alone || it.id == node.id);
-    let expected = own
-        .flat_map(|it| counted_on(Some(&layout), it.id))
-        .map(|it| it.id);
-    let missing = expected.filter(|id| copies.iter().all(|it| it.ids().0 != *id));
-    let mut holes = Vec::from_iter(missing.map(|id| format!(
-        "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
-         --restored --give-up {id}`"
-    )));
-    let then = copies[0]
-        .pinned_layout()
-        .map_or(&[][..], |it| &it.disks[..]);
-    let is_used = |disk: &DiskEntry| disk.standing != DiskStanding::Out;
-    let left = then
-        .iter()
-        .filter(|it| is_used(it) && !layout.disk(it.id).is_some_and(|now| is_used(now.1)));
-    holes.extend(left.map(|it| format!("disk {} left the cluster after the pin", it.id)));
+    let mut holes = missing_disks(&layout, &copies, |it| is_alone || it == node);
     let pinned_at_ms = copies[0].pinned_at_ms();
     for (folder, copy) in disks.iter().zip(copies) {
         let (id, shown) = (copy.ids().0, folder.display());
@@ -131,11 +105,8 @@ pub fn restore(
             file::create_folder(&folder.join(disk_layout::FOLDER)).map_err(Failure::start)?;
             disk_layout::write(folder, then).map_err(Failure::start)?;
         }
-        let found = copy.restore(&layout).map_err(|error| {
-            Failure::failed(format!(
-                "{shown}: {error}. Repeat this command before a start"
-            ))
-        })?;
+        let failed = |why| Failure::failed(format!("{shown}: {why}. Repeat this command"));
+        let found = copy.restore(&layout).map_err(failed)?;
         holes.extend(found.iter().map(|hole| format!("{shown}/{hole}")));
         disk_layout::mark_restored(folder, id, &layout).map_err(Failure::start)?;
     }
@@ -147,6 +118,26 @@ pub fn restore(
         is_rebuilt,
         is_alone,
     })
+}
+
+fn missing_disks(
+    now: &Layout,
+    copies: &[DiskCopy],
+    is_own: impl Fn(&NodeEntry) -> bool,
+) -> Vec<String> {
+    let used = |layout: &Layout| {
+        let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;
+        BTreeSet::from_iter(layout.disks.iter().filter(is_used).map(|it| it.id))
+    };
+    let left = &used(copies[0].pinned_layout().unwrap_or(now)) - &used(now);
+    let mut missing = &used(now) - &BTreeSet::from_iter(copies.iter().map(|it| it.ids().0));
+    missing.retain(|id| now.node_of(*id).is_some_and(&is_own));
+    let missing = missing.iter().map(|id| format!(
+        "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
+         --restored --give-up {id}`"
+    ));
+    let has_left = |id| format!("disk {id} left the cluster after the pin");
+    missing.chain(left.into_iter().map(has_left)).collect()
 }
 
 /// A copy in another place still remembers the disks of its original, which must not be touched.
@@ -165,14 +156,10 @@ fn remembered(data: &Path) -> Result<Vec<PathBuf>, Failure> {
 }
 
 fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure> {
-    let copies = homes
-        .iter()
-        .map(|it| look_at_layout(it))
-        .chain(disks.iter().map(|it| disk_layout::read(it)));
-    let intact = copies.filter_map(|copy| {
-        copy.inspect_err(|error| tracing::warn!(%error, "skipping a copy of the layout"))
-            .ok()?
-    });
+    let own = homes.iter().map(|it| look_at_layout(it));
+    let copies = own.chain(disks.iter().map(|it| disk_layout::read(it)));
+    let warn = |error: &FileError| tracing::warn!(%error, "skipping a copy of the layout");
+    let intact = copies.filter_map(|copy| copy.inspect_err(warn).ok()?);
     intact.max_by_key(place).ok_or_else(|| Failure::usage(
         "these folders hold no layout: put the file `layout` of any node or gateway into --data. Without one, `ringfort extract` \
          still reads the objects",
@@ -181,43 +168,27 @@ fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure
 
 /// Locks and reads the disks, side by side.
 fn check_all(disks: &[PathBuf], kind: CopyKind) -> Result<Vec<DiskCopy>, Failure> {
-    let checked: Vec<io::Result<DiskCopy>> = std::thread::scope(|scope| {
-        let threads = Vec::from_iter(
-            disks
-                .iter()
-                .map(|it| scope.spawn(move || DiskCopy::check(Arc::new(OsDisk::open(it)?), kind))),
-        );
-        threads
-            .into_iter()
-            .map(|it| {
-                it.join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            })
-            .collect()
+    let check = |folder: &Path| DiskCopy::check(Arc::new(OsDisk::open(folder)?), kind);
+    let checked = std::thread::scope(|scope| {
+        let threads = Vec::from_iter(disks.iter().map(|it| scope.spawn(move || check(it))));
+        Vec::from_iter(threads.into_iter().map(|it| it.join()))
     });
-    let flag = if kind == CopyKind::Pinned {
-        "--to-pin"
-    } else {
-        "--atomic"
-    };
     let mut copies: Vec<DiskCopy> = Vec::new();
     for (folder, copy) in disks.iter().zip(checked) {
         let refusal = |why: String| {
             Failure::failed(format!(
-                "{}: {why}. Nothing was changed. Take another backup, or leave out {flag} to save what this one has",
+                "{}: {why}. Nothing was changed. Take another backup, or leave out --to-pin and --atomic to save what this one has",
                 folder.display()
             ))
         };
+        let copy = copy.unwrap_or_else(|panic| resume_unwind(panic));
         let copy = copy.map_err(|error| match error.kind() {
             ErrorKind::InvalidData => refusal(error.to_string()),
             _ => Failure::failed(format!("{}: {error}", folder.display())),
         })?;
         let pinned = copy.pinned_at_ms();
         if kind == CopyKind::Pinned && copies.iter().any(|it| it.pinned_at_ms() != pinned) {
-            return Err(refusal(format!(
-                "its pin of {} is not that of the other disks",
-                moment(pinned.unwrap_or(0))
-            )));
+            return Err(refusal("the other disks have another pin".to_owned()));
         }
         copies.push(copy);
     }

@@ -5,19 +5,15 @@
 
 use crate::Engine;
 use crate::disk::Disk;
-use crate::queue::{QueuedRecord, RecordSource};
 use crate::recovery::io_failure;
-use crate::segment::record_format::Entry;
 use crate::store::Store;
-use crate::types::{CachePolicy, EngineError};
-use bytes::Bytes;
+use crate::types::EngineError;
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::extensions::encode;
 use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
-use tokio::sync::oneshot;
 
 const PIN_NAME: &str = "pin";
 const NEXT_NAME: &str = "pin-next";
@@ -87,10 +83,8 @@ pub(crate) struct PinSlot {
 impl PinSlot {
     pub(crate) fn load(disk: &dyn Disk, names: &[String]) -> Result<Self, EngineError> {
         let has_file = names.iter().any(|name| name == PIN_NAME);
-        let status = has_file
-            .then(|| PinFile::read(disk))
-            .flatten()
-            .map(|it| it.status);
+        let pin = has_file.then(|| PinFile::read(disk));
+        let status = pin.flatten().map(|it| it.status);
         // Once a restored disk has run, a second return to its pin would delete new data.
         let status = status.filter(|it| it.state != PinState::Restored);
         if has_file && status.is_none() {
@@ -168,15 +162,7 @@ impl Engine {
             if let Some(held) = store.pin.held() {
                 return Ok(held);
             }
-            let (done, mut closed) = oneshot::channel();
-            inner.queue.push(QueuedRecord {
-                entry: Entry::EndMarker,
-                first: Bytes::new(),
-                second: Bytes::new(),
-                origin: RecordSource::Submitted,
-                caching: CachePolicy::Keep,
-                done: Some(done),
-            });
+            let mut closed = inner.end_segment().done;
             while inner.step() {}
             let closed = match store.options.is_driven_by_caller {
                 true => closed.try_recv().ok(),

@@ -95,19 +95,11 @@ impl Engine {
         if !is_open {
             return Ok(());
         }
-        let (sender, done) = oneshot::channel();
-        self.inner.queue.push(QueuedRecord {
-            entry: Entry::EndMarker,
-            first: Bytes::new(),
-            second: Bytes::new(),
-            origin: RecordSource::Submitted,
-            caching: CachePolicy::Keep,
-            done: Some(sender),
-        });
+        let closed = self.inner.end_segment();
         if self.inner.store.options.is_driven_by_caller {
             while self.step() {}
         }
-        Commit { done }.await
+        closed.await
     }
 
     /// How many of these segments still exist.
@@ -116,5 +108,21 @@ impl Engine {
         let state = self.inner.store.state.read();
         let is_there = |number: &&u64| state.segments.contains_key(number);
         numbers.iter().filter(is_there).count()
+    }
+}
+
+impl crate::Inner {
+    /// Has the writer close its segment, and begin the next.
+    pub(crate) fn end_segment(&self) -> Commit {
+        let (sender, done) = oneshot::channel();
+        self.queue.push(QueuedRecord {
+            entry: Entry::EndMarker,
+            first: Bytes::new(),
+            second: Bytes::new(),
+            origin: RecordSource::Submitted,
+            caching: CachePolicy::Keep,
+            done: Some(sender),
+        });
+        Commit { done }
     }
 }
