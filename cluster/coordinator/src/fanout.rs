@@ -13,8 +13,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::Call;
 use ringfort_wire::transport::Lane;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
@@ -43,6 +42,14 @@ struct SpareReplicas {
     ask: Box<AskReserve>,
 }
 
+/// Shared by the calls that go out before the reserve. The first to succeed notes its time.
+struct FirstCalls {
+    _pending: oneshot::Sender<()>,
+    coordinator: Coordinator,
+    began: Instant,
+    is_timed: AtomicBool,
+}
+
 /// Returns how many replicas it has asked.
 type AskReserve = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
@@ -53,6 +60,13 @@ impl<R> Answers<R> {
             transfers: Vec::new(),
             awaited,
             reserve: None,
+        }
+    }
+
+    /// Gives the first calls at least until `due`.
+    pub(super) fn postpone_reserve(&mut self, due: Instant) {
+        if let Some(reserve) = &mut self.reserve {
+            reserve.due = reserve.due.max(due);
         }
     }
 
@@ -124,8 +138,6 @@ impl<R> Answers<R> {
     }
 }
 
-/// How long a majority may take before the reserve is asked too.
-const RESERVE_AFTER: Duration = Duration::from_millis(20);
 /// How many rounds in a row go to the same majority, so that their requests travel together.
 const ROUNDS_PER_TURN: usize = 256;
 
@@ -201,20 +213,30 @@ impl Coordinator {
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
-        let ask = move |recipients: &[(Replica, NodeId)],
-                        held: Option<Arc<oneshot::Sender<()>>>| {
+        let ask = move |recipients: &[(Replica, NodeId)], held: Option<Arc<FirstCalls>>| {
             let request = |replica| (request(replica), Bytes::new());
             // Each call drops its clone after it has delivered its answer.
-            let hold = move |_, _: &_| {
-                let _held = &held;
+            let hold = move |_, reply: &Result<(C::Reply, Bytes), CallError>| {
+                if let (Some(calls), Ok(_)) = (&held, reply)
+                    && !calls.is_timed.swap(true, Ordering::Relaxed)
+                {
+                    let latency = &calls.coordinator.inner.row_latency;
+                    latency.note(calls.began.elapsed());
+                }
             };
             coordinator.start_calls(Lane::Metadata, recipients, request, hold, &sender);
             recipients.len()
         };
         let (held, first_calls) = (count < recipients.len()).then(oneshot::channel).unzip();
+        let held = held.map(|pending| FirstCalls {
+            _pending: pending,
+            coordinator: self.clone(),
+            began: Instant::now(),
+            is_timed: AtomicBool::new(false),
+        });
         let mut answers = Answers::new(receiver, ask(&recipients[..count], held.map(Arc::new)));
         answers.reserve = first_calls.map(|first_calls| SpareReplicas {
-            due: Instant::now() + RESERVE_AFTER,
+            due: Instant::now() + self.inner.row_latency.patience(),
             heard: Vec::new(),
             first_calls,
             ask: Box::new(move |heard| {

@@ -10,6 +10,27 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
+/// The least time that a replica gets for a small call.
+pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(20);
+
+/// How long small calls take if they miss the cache. It rises quickly and falls slowly: an average would follow the hits.
+#[derive(Default)]
+pub(super) struct TailLatency(Mutex<Duration>);
+
+impl TailLatency {
+    /// Note only answers that were used. Otherwise one slow replica would teach everybody to wait for it.
+    pub(super) fn note(&self, took: Duration) {
+        let mut tail = self.0.lock();
+        let weight: u32 = if took > *tail { 2 } else { 32 };
+        *tail = (*tail * (weight - 1) + took) / weight;
+    }
+
+    /// How long to wait for an answer before another replica is asked.
+    pub(super) fn patience(&self) -> Duration {
+        (*self.0.lock() * 3).clamp(PATIENCE_MIN, DELAY_MAX)
+    }
+}
+
 /// Knows how long one kind of request takes. Under load all replicas are slow, and asking two would only add to it.
 #[derive(Default)]
 pub(super) struct Hedge {

@@ -86,7 +86,7 @@ pub use window::WindowPermit;
 use bytes::Bytes;
 use congestion::Links;
 use health::Health;
-use hedge::Hedge;
+use hedge::{Hedge, TailLatency};
 use hints::Hints;
 use key_queue::KeyQueue;
 use parking_lot::Mutex;
@@ -206,6 +206,10 @@ struct Inner {
     batching: Arc<Window>,
     inline_hedge: Hedge,
     list_hedge: Hedge,
+    /// Of the first answer in a round.
+    row_latency: TailLatency,
+    /// Of reads of inline bodies.
+    body_latency: TailLatency,
 }
 
 impl Coordinator {
@@ -259,6 +263,8 @@ impl Coordinator {
                 links,
                 inline_hedge: Hedge::default(),
                 list_hedge: Hedge::default(),
+                row_latency: TailLatency::default(),
+                body_latency: TailLatency::default(),
                 environment,
                 options,
             }),

@@ -6,6 +6,7 @@ use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{BodyNeed, BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
 use crate::congestion::round_deadline;
+use crate::hedge::PATIENCE_MIN;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
@@ -20,9 +21,6 @@ use ringfort_wire::transport::Lane;
 use std::borrow::Cow;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
-
-/// How long the replica that was asked for the body may lag behind the agreeing majority before others are asked.
-const BODY_HEDGE: Duration = Duration::from_millis(20);
 
 /// How long to wait for a straggler once a majority has answered but disagrees.
 const STRAGGLER: Duration = Duration::from_millis(250);
@@ -185,6 +183,11 @@ impl Coordinator {
         let mut deadline = round_deadline();
         let mut hedge: Option<Instant> = None;
         let mut agreed: Option<Ballot> = None;
+        let began = Instant::now();
+        let body_due = began + self.inner.body_latency.patience();
+        if body_from != BodyFrom::Nobody {
+            answers.postpone_reserve(body_due);
+        }
         answers.wait_for_first_calls().await;
         loop {
             let until = hedge.unwrap_or(deadline);
@@ -202,6 +205,10 @@ impl Coordinator {
             let Some((from, reply)) = answer else { break };
             let reading = match reply {
                 Ok((ReadReply::Row { accepted, state }, body)) => {
+                    // If the reserve was due, the body may have waited here for a late replica.
+                    if !body.is_empty() && Instant::now() < body_due {
+                        self.inner.body_latency.note(began.elapsed());
+                    }
                     let body = sends_body(from).then_some(body);
                     rows.push((from, accepted, state, body));
                     reader.on_answer(from, accepted)
@@ -229,7 +236,7 @@ impl Coordinator {
                     if !is_body_to_come {
                         break;
                     }
-                    hedge.get_or_insert(Instant::now() + BODY_HEDGE);
+                    hedge.get_or_insert(body_due.max(Instant::now() + PATIENCE_MIN));
                 }
                 Reading::Split => return Round::Split,
                 Reading::Impossible => break,
@@ -354,12 +361,14 @@ impl Coordinator {
         holders.sort_by_key(|holder| self.distance(*holder));
         let ask = |(to, node): (Replica, NodeId)| async move {
             let request = place.read_request(to, bucket, row, true);
+            let began = Instant::now();
             let reply = self.call(node, Lane::Metadata, request, Bytes::new()).await;
             match reply {
                 Ok((ReadReply::Row { accepted, .. }, body))
                     if accepted == ballot
                         && u64::try_from(body.len()).is_ok_and(|got| got == len) =>
                 {
+                    self.inner.body_latency.note(began.elapsed());
                     Ok(body)
                 }
                 _ => Err(()),

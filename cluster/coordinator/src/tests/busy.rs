@@ -240,3 +240,54 @@ async fn a_split_vote_is_retried_without_the_silent_replica() {
         assert_eq!((count("Prepare"), count("Withdraw")), (2, withdrawals));
     }
 }
+
+/// A cluster whose disks have queues: a row takes 60 ms, and its body 300 more.
+struct Queued(FakeCluster);
+
+impl Transport for Queued {
+    fn send(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<Reply> {
+        let has_body = matches!(&request, Request::Read(read) if read.wants_body);
+        let reply = self.0.send(node, lane, request, payload, deadline);
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(if has_body { 360 } else { 60 })).await;
+            reply.await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn disks_that_are_all_slow_get_no_extra_reads() {
+    let idle = CoordinatorOptions::default();
+    for (options, wants_body, expected) in [(idle, true, 3), (busy(), true, 2), (busy(), false, 2)]
+    {
+        let mut rig = Rig::new();
+        rig.put_on_all("new").await;
+        let transport = Arc::new(Queued(rig.cluster.clone()));
+        rig.coordinator = Coordinator::new(
+            transport,
+            rig.layout.subscribe(),
+            Environment::os(),
+            options,
+        );
+        let (key, mut calls) = (row("k"), Vec::new());
+        for _ in 0..5 {
+            let asked = watch_for(&rig, "Read");
+            let read = rig.coordinator.read::<KeyState>(BUCKET, &key, wants_body);
+            read.await.unwrap();
+            // The paused clock moves only when all else is done.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            calls.push(asked.lock().len());
+        }
+        assert!(
+            calls[0] > expected && calls[2..] == [expected; 3],
+            "{calls:?}"
+        );
+    }
+}
