@@ -1,4 +1,6 @@
 //! The log's write queue: mutations in submission order, and compaction's copies.
+//!
+//! Only rows change places, and only with large chunks. An epoch or a generation must follow all that was admitted before it.
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
@@ -10,6 +12,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
+
+/// Rows may pass a chunk of this size.
+const LARGE_CHUNK_BYTES: u64 = 256 << 10;
+/// How many bytes of rows may pass before the next large chunk is written.
+const PASSING_BYTES_MAX: u64 = 1 << 20;
 
 /// A queued record. Its payload comes in two pieces (a row's state and body).
 #[derive(Debug)]
@@ -41,6 +48,14 @@ impl QueuedRecord {
         (self.first.len() + self.second.len()) as u64
     }
 
+    pub(crate) fn is_new_row(&self) -> bool {
+        self.origin == RecordSource::Submitted && matches!(self.entry, Entry::Row { .. })
+    }
+
+    pub(crate) fn is_large_chunk(&self) -> bool {
+        matches!(self.entry, Entry::Chunk { .. }) && self.payload_len() >= LARGE_CHUNK_BYTES
+    }
+
     pub fn finish(self, result: Result<(), EngineError>) {
         if let Some(done) = self.done {
             // The submitter may have stopped waiting.
@@ -56,6 +71,21 @@ struct QueueState {
     bytes: u64,
     is_stopping: bool,
     has_moved: bool,
+    passed_bytes: u64,
+}
+
+impl QueueState {
+    fn submit(&mut self, item: QueuedRecord) {
+        let may_pass = item.is_new_row() && self.passed_bytes < PASSING_BYTES_MAX;
+        let ahead = self.submitted.iter().rev();
+        let passed = ahead
+            .take_while(|it| may_pass && it.is_large_chunk())
+            .count();
+        if passed > 0 {
+            self.passed_bytes += item.payload_len();
+        }
+        self.submitted.insert(self.submitted.len() - passed, item);
+    }
 }
 
 /// What the writer finds when it wakes.
@@ -93,7 +123,7 @@ impl WriteQueue {
     pub(crate) fn push_deferred(self: &Arc<Self>, item: QueuedRecord) -> Option<DeferredWakeup> {
         let mut waiting = self.waiting.lock();
         waiting.bytes += item.payload_len();
-        waiting.submitted.push_back(item);
+        waiting.submit(item);
         (waiting.submitted.len() == 1).then(|| DeferredWakeup(Arc::clone(self)))
     }
 
@@ -106,7 +136,7 @@ impl WriteQueue {
                 RecordSource::Copied { .. } => waiting.copies.push_back(item),
                 RecordSource::Submitted
                 | RecordSource::Linked { .. }
-                | RecordSource::Recovered { .. } => waiting.submitted.push_back(item),
+                | RecordSource::Recovered { .. } => waiting.submit(item),
             }
         }
         drop(waiting);
@@ -136,6 +166,9 @@ impl WriteQueue {
         }
         let item = line.pop_front()?;
         waiting.has_moved = true;
+        if item.is_large_chunk() {
+            waiting.passed_bytes = 0;
+        }
         waiting.bytes = waiting.bytes.saturating_sub(item.payload_len());
         Some(item)
     }
@@ -191,6 +224,10 @@ impl WriteQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::testing::{chunk, row};
+    use crate::{Engine, EngineOptions, Mutation};
+    use ringfort_ring::id::{ClusterId, DiskId, Epoch, PartitionId};
 
     fn record() -> QueuedRecord {
         QueuedRecord {
@@ -201,6 +238,58 @@ mod tests {
             caching: CachePolicy::Keep,
             done: None,
         }
+    }
+
+    fn large_chunk(number: u32) -> Mutation {
+        let mut chunk = chunk(number);
+        if let Mutation::Chunk { data, .. } = &mut chunk {
+            *data = vec![1; 256 << 10].into();
+        }
+        chunk
+    }
+
+    /// In which commit each mutation becomes durable, if one group of them arrives before each commit.
+    fn commits_of(groups: Vec<Vec<Mutation>>) -> Vec<usize> {
+        let options = EngineOptions {
+            is_driven_by_caller: true,
+            ..EngineOptions::default()
+        };
+        let (disk, ids) = (
+            Arc::new(SimulatedDisk::new(1)),
+            (DiskId([1; 16]), ClusterId([2; 16])),
+        );
+        let engine = Engine::create(disk, ids.0, ids.1, options).expect("the disk works");
+        let mut commits = Vec::new();
+        for (turn, group) in groups.into_iter().enumerate() {
+            commits.extend(group.into_iter().map(|it| (engine.submit(it), None)));
+            engine.step();
+            for (commit, done) in &mut commits {
+                *done = done.or_else(|| commit.now()?.ok().map(|()| turn));
+            }
+        }
+        commits.into_iter().filter_map(|(_, done)| done).collect()
+    }
+
+    #[test]
+    fn a_small_object_passes_large_chunks_which_wait_for_one_commit() {
+        let first = vec![large_chunk(1), large_chunk(2), row(1, 1, true)];
+        assert_eq!(commits_of(vec![first, vec![row(2, 1, true)]]), [1, 1, 0, 1]);
+    }
+
+    #[test]
+    fn an_epoch_passes_nothing_and_nothing_passes_it() {
+        let (partition, epoch) = (PartitionId(1), Epoch(2));
+        let epoch = Mutation::Epoch { partition, epoch };
+        let all = vec![row(1, 1, true), large_chunk(1), epoch, row(2, 1, true)];
+        assert_eq!(commits_of(vec![all, Vec::new()]), [0, 1, 1, 1]);
+    }
+
+    #[test]
+    fn only_so_many_rows_pass_a_chunk() {
+        let rows = (0..5_200).map(|it| row(it, 1, true));
+        let all = std::iter::once(large_chunk(1)).chain(rows).collect();
+        let commits = commits_of(vec![all, Vec::new()]);
+        assert_eq!([0, 1, 5_200].map(|it| commits[it]), [1, 0, 1]);
     }
 
     #[test]

@@ -13,6 +13,9 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of syncs remembered. On a fast disk they span less than the window.
 const REMEMBERED: usize = 256;
 
+/// A larger commit counts with its time per this many bytes. Otherwise a healthy disk would look slow whenever it is busy.
+const USUAL_COMMIT_BYTES: u64 = 2 << 20;
+
 /// How long the syncs of the last ten seconds took.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncTimes {
@@ -29,7 +32,8 @@ pub struct SyncTimes {
 pub struct SyncLog(Mutex<VecDeque<(Instant, Duration)>>);
 
 impl SyncLog {
-    pub fn note(&self, ended: Instant, took: Duration) {
+    pub fn note(&self, ended: Instant, took: Duration, bytes: u64) {
+        let took = took / u32::try_from((bytes / USUAL_COMMIT_BYTES).max(1)).unwrap_or(u32::MAX);
         let mut syncs = self.0.lock();
         if syncs.len() >= REMEMBERED {
             syncs.pop_front();
@@ -65,7 +69,7 @@ mod tests {
         let (log, now) = (SyncLog::default(), Instant::now());
         assert_eq!(log.times(now), SyncTimes::default());
         for ms in [3, 900, 4, 5] {
-            log.note(now, Duration::from_millis(ms));
+            log.note(now, Duration::from_millis(ms), 512);
         }
         let times = log.times(now);
         assert_eq!((times.syncs, times.median), (4, Duration::from_millis(4)));
@@ -73,16 +77,25 @@ mod tests {
     }
 
     #[test]
+    fn a_full_commit_is_slow_only_if_its_transfer_is() {
+        for (took_ms, counted_ms) in [(136, 17), (1_600, 200)] {
+            let (log, now) = (SyncLog::default(), Instant::now());
+            log.note(now, Duration::from_millis(took_ms), 16 << 20);
+            assert_eq!(log.times(now).median, Duration::from_millis(counted_ms));
+        }
+    }
+
+    #[test]
     fn what_is_older_than_the_window_or_too_much_is_forgotten() {
         let (log, now) = (SyncLog::default(), Instant::now());
         for _ in 0..REMEMBERED {
-            log.note(now, Duration::from_secs(1));
+            log.note(now, Duration::from_secs(1), 512);
         }
         assert_eq!(log.times(now).median, Duration::from_secs(1));
         let later = now + WINDOW + Duration::from_millis(1);
         assert_eq!(log.times(later).syncs, 0);
         for _ in 0..REMEMBERED {
-            log.note(later, Duration::from_millis(1));
+            log.note(later, Duration::from_millis(1), 512);
         }
         let times = log.times(later);
         assert_eq!(

@@ -58,6 +58,8 @@ pub struct Writer {
     /// Set while recovery re-appends records: the lowest sequence number among them.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
+    /// Whether the last commit left a large chunk waiting, to finish small objects sooner. The next one takes it.
+    has_deferred_chunk: bool,
 }
 
 /// A record in the commit being built.
@@ -86,6 +88,7 @@ impl Writer {
             is_recovering: true,
             lowest_recovered: None,
             free_asked_at: 0,
+            has_deferred_chunk: false,
         }
     }
 
@@ -169,7 +172,12 @@ impl Writer {
         let mut at = start;
         let mut next = Some(first);
         let synced = *self.store.synced.lock();
+        let mut may_defer = !std::mem::take(&mut self.has_deferred_chunk);
+        let mut has_small_object = false;
         while let Some(mut item) = next.take() {
+            may_defer &= !item.is_large_chunk();
+            has_small_object |= item.is_new_row() && !item.second.is_empty();
+            let mut defers = false;
             match &item.entry {
                 Entry::Row { key, .. } => drop(rows.insert(index_key(key))),
                 Entry::Chunk { id, .. } | Entry::Link { id, .. } => drop(chunks.insert(*id)),
@@ -202,8 +210,10 @@ impl Writer {
                 let is_copy =
                     |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
-                is_settled && is_in_turn && at + self.item_len(item) <= limit
+                defers = may_defer && has_small_object && item.is_large_chunk();
+                is_settled && is_in_turn && at + self.item_len(item) <= limit && !defers
             });
+            self.has_deferred_chunk = defers;
         }
         commit
     }
@@ -380,7 +390,7 @@ impl Writer {
             let ended = Instant::now();
             self.store
                 .syncs
-                .note(ended, ended.saturating_duration_since(began));
+                .note(ended, ended.saturating_duration_since(began), end - start);
         }
         self.offset = end.next_multiple_of(COMMIT_ALIGN);
         let synced = Position {
