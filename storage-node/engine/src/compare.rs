@@ -96,7 +96,7 @@ impl Engine {
     }
 
     /// Rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after `after`. Examines
-    /// at most `examine` rows; if it can skip the other leaves, it returns about `limit`.
+    /// at most `examine` rows, and stops at about `limit` results or after one time slice.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -116,37 +116,35 @@ impl Engine {
             return Ok(sought);
         }
         let mut found = Vec::new();
-        let mut left = examine.max(1);
+        let (mut left, mut slice) = (examine.max(1), self.time_slice());
+        let named = |table, key: &[u8]| {
+            row_key(table, key).ok_or_else(|| store.doubt(index::doubt("a row's key is not valid")))
+        };
         for table in [RowTable::Objects, RowTable::Parts] {
-            let from = match &after {
+            let mut from = match &after {
                 Some((begun, _)) if *begun > table => continue,
                 Some((begun, key)) if *begun == table => Bound::Excluded(key.clone()),
                 _ => Bound::Unbounded,
             };
-            let rows = store.rows(table, from, Bound::Unbounded, left)?;
-            let mut last = None;
-            let count = rows.len();
-            for (bytes, row) in rows {
-                let is_wanted = wanted
-                    .get(&row.partition)
-                    .is_some_and(|mask| mask & (1 << leaf(table, &bytes)) != 0);
-                if is_wanted || count == left {
-                    let Some(key) = row_key(table, &bytes) else {
-                        return Err(store.doubt(index::doubt("a row's key is not valid")));
-                    };
-                    last = Some(key.clone());
-                    if is_wanted {
-                        found.push((key, row.partition, row.ballot));
+            loop {
+                let batch = slice.next_batch().min(left);
+                let rows = store.rows(table, from, Bound::Unbounded, batch)?;
+                left -= rows.len();
+                for (bytes, row) in &rows {
+                    let mask = wanted.get(&row.partition);
+                    if mask.is_some_and(|mask| mask & (1 << leaf(table, bytes)) != 0) {
+                        found.push((named(table, bytes)?, row.partition, row.ballot));
                     }
                 }
+                let Some((last, _)) = rows.into_iter().nth(batch - 1) else {
+                    break;
+                };
+                if left == 0 || found.len() >= limit || slice.is_over() {
+                    let examined = Some(named(table, &last)?);
+                    return Ok(ScanBatch { found, examined });
+                }
+                from = Bound::Excluded(last);
             }
-            if count == left {
-                return Ok(ScanBatch {
-                    found,
-                    examined: last,
-                });
-            }
-            left -= count;
         }
         Ok(ScanBatch {
             found,
@@ -162,7 +160,7 @@ impl Engine {
         (examine, limit): (usize, usize),
     ) -> Result<Option<ScanBatch<LeafRow, RowKey>>, EngineError> {
         let store = &self.inner.store;
-        if !self.are_few(wanted) {
+        if !self.are_few(wanted, |digest| &digest.rows) {
             return Ok(None);
         }
         let named = |table, key: &[u8]| {
@@ -196,13 +194,15 @@ impl Engine {
         self.inner.store.state.read().digests.occupied(wanted, tree)
     }
 
-    fn are_few(&self, wanted: &LeafMasks) -> bool {
-        let partitions = self.inner.store.state.read().digests.partitions().len();
-        are_few(wanted, partitions)
+    /// Compares with the partitions that hold anything in this tree: chunks fill all of them, and rows perhaps only 16.
+    fn are_few(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> bool {
+        let state = self.inner.store.state.read();
+        let all = state.digests.partitions().map(|it| (it, u32::MAX));
+        are_few(wanted, state.digests.occupied(&all.collect(), tree).len())
     }
 
-    /// Chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks; if it can skip the
-    /// other leaves, it returns about `limit`.
+    /// Chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks, and stops at
+    /// about `limit` results or after one time slice.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -217,7 +217,7 @@ impl Engine {
         if wanted.is_empty() {
             return Ok(ScanBatch::nothing());
         }
-        if self.are_few(wanted) {
+        if self.are_few(wanted, |digest| &digest.chunks) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
             let limits = (examine, limit.max(1));
@@ -234,19 +234,21 @@ impl Engine {
                 });
             }
         }
-        let chunks = self.scan_chunks(after, examine)?;
-        let examined = chunks
-            .last()
-            .map(|(id, _)| *id)
-            .filter(|_| chunks.len() == examine);
-        let found = chunks
-            .into_iter()
-            .filter(|(id, partition)| {
+        let (mut found, mut examined) = (Vec::new(), after);
+        let (mut left, mut slice) = (examine, self.time_slice());
+        loop {
+            let batch = slice.next_batch().min(left);
+            let chunks = self.scan_chunks(examined, batch)?;
+            left -= chunks.len();
+            examined = chunks.get(batch - 1).map(|(id, _)| *id);
+            found.extend(chunks.into_iter().filter(|(id, partition)| {
                 let bit = 1 << chunk_term(id.0).leaf;
                 wanted.get(partition).is_some_and(|mask| mask & bit != 0)
-            })
-            .collect();
-        Ok(ScanBatch { found, examined })
+            }));
+            if examined.is_none() || slice.is_over() || left == 0 || found.len() >= limit {
+                return Ok(ScanBatch { found, examined });
+            }
+        }
     }
 }
 

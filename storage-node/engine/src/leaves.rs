@@ -259,7 +259,7 @@ mod tests {
         assert!(chunks * 5 < all_chunks.1 && chunks < 60, "{counts:?}");
     }
 
-    /// A disk that is refilled asks for 128 partitions at a time.
+    /// A disk that is refilled asks for many partitions at a time.
     #[test]
     fn empty_partitions_cost_nothing() {
         let (disk, engine) = filled();

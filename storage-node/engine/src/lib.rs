@@ -12,6 +12,7 @@ pub mod disk;
 mod index;
 mod leaves;
 mod limits;
+mod log_order;
 mod lookup;
 mod open;
 mod outboxes;
@@ -32,6 +33,7 @@ mod size;
 mod store;
 mod sync_times;
 pub mod testing;
+mod time_slice;
 mod tombstone_runs;
 mod types;
 mod usage;
@@ -64,6 +66,7 @@ pub use lookup::{FoundRow, RowLookup};
 pub use read::ListedRow;
 pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
+pub use time_slice::TimeSlice;
 pub use types::CachePolicy;
 pub use types::{
     ChunkFacts, ChunkOwner, Ciphertext, CompactReport, CorruptContent, CorruptRange, EngineError,
@@ -171,8 +174,8 @@ impl Engine {
             .map_err(|_| stopped())
     }
 
-    /// Enqueues a mutation, in the order of calls; does not block. The commit resolves after the sync of its group, when
-    /// the mutation is in the index.
+    /// Enqueues a mutation, in the order of calls, except that rows may pass large chunks; does not block. The commit resolves
+    /// after the sync of its group, when the mutation is in the index.
     pub fn submit(&self, mutation: Mutation) -> Commit {
         let caching = match mutation {
             Mutation::Chunk { .. } => CachePolicy::Bypass,

@@ -8,6 +8,7 @@ use super::{Engine, Inner, stopped};
 use crate::disk::watchdog::{DiskCondition, in_task};
 use ringfort_wire::blocking::spawn_blocking;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 
@@ -69,11 +70,21 @@ impl Engine {
     ) -> Result<T, EngineError> {
         self.check_reads()?;
         let permit = self.acquire(&self.inner.limits.scans).await?;
+        let before = self.inner.store.disk.simulated_time();
         let task = spawn_blocking(move || {
             let _permit = permit;
             scan()
         });
-        task.await.map_err(interrupted)?
+        let scanned = task.await;
+        self.pay_simulated_time(before).await;
+        scanned.map_err(interrupted)?
+    }
+
+    async fn pay_simulated_time(&self, before: Duration) {
+        let took = self.inner.store.disk.simulated_time() - before;
+        if !took.is_zero() {
+            tokio::time::sleep(took).await;
+        }
     }
 
     /// Like [`Engine::scanning`], for a scan of several disks. It gives up on a hung one, so that it does not keep this disk's
@@ -96,7 +107,10 @@ impl Engine {
         if options.is_driven_by_caller && !options.driven_read_takes.is_zero() {
             tokio::time::sleep(options.driven_read_takes).await;
         }
-        self.run_with(permit, read).await
+        let before = self.inner.store.disk.simulated_time();
+        let read = self.run_with(permit, read).await;
+        self.pay_simulated_time(before).await;
+        read
     }
 
     /// Runs upkeep on another thread. It does not queue behind reads, because writes may be waiting for it.

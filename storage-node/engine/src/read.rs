@@ -232,6 +232,7 @@ impl Engine {
     ) -> Result<Option<Bytes>, EngineError> {
         self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
+                inner.prefetch(segment, chunk, &range);
                 read_payload(
                     &*segment.file,
                     &segment.salt,
@@ -256,6 +257,7 @@ impl Engine {
     ) -> Result<Option<Ciphertext>, EngineError> {
         let read = self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
+                inner.prefetch(segment, chunk, &range);
                 read_ciphertext(
                     &*segment.file,
                     &segment.salt,
@@ -299,6 +301,19 @@ impl Engine {
 }
 
 impl Inner {
+    /// Queues a range of a chunk as a whole. Read-ahead would ask piece by piece, and the arm would serve others in between.
+    fn prefetch(&self, segment: &SegmentFile, chunk: &ChunkEntry, range: &Range<u32>) {
+        /// Up to here, reading on from the record's head costs less than a second seek.
+        const NEAR_HEAD_BYTES: u32 = 512 << 10;
+        if self.store.disk.is_rotational() {
+            let at = &chunk.location;
+            let end = at.record_len() - u64::from(at.payload_len.saturating_sub(range.end));
+            let skip = u64::from(range.start) * u64::from(range.start > NEAR_HEAD_BYTES);
+            let (from, len) = (at.position.offset + skip, end.saturating_sub(skip));
+            segment.file.prefetch(from, len);
+        }
+    }
+
     fn with_chunk<T>(
         &self,
         id: ChunkId,

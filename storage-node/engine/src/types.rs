@@ -233,6 +233,8 @@ pub struct EngineOptions {
     pub awaited_for: Duration,
     /// How long a call may take before the disk counts as hung (default 30 s).
     pub hung_after: Duration,
+    /// How long a listing or a scan works before it answers with what it has (default 1 s).
+    pub scan_time: Duration,
     /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
     pub is_durable: bool,
     /// Starts no threads: the caller drives the engine with [`Engine::step`](crate::Engine::step), and everything runs on
@@ -311,6 +313,7 @@ impl Default for EngineOptions {
             removals_at_once: 2_000_000,
             awaited_for: Duration::from_secs(10),
             hung_after: Duration::from_secs(30),
+            scan_time: Duration::from_secs(1),
             is_durable: true,
             is_driven_by_caller: false,
             driven_read_takes: Duration::ZERO,

@@ -228,6 +228,8 @@ requests! {
     35 FetchRows(FetchRowsRequest) -> FetchRowsReply;
     /// What a new member must adopt.
     36 SyncFacts(SyncFactsRequest) -> SyncFactsReply;
+    /// Where in a disk's log are these records? Requires feature level 5.
+    37 Locate(LocateRequest) -> LocateReply;
     /// Start a scrub, which reads back everything on a node's disks.
     40 StartScrub(StartScrubRequest) -> StartScrubReply;
     /// The progress and findings of a scrub.

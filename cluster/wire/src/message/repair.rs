@@ -147,8 +147,8 @@ pub struct SyncStatusReply {
     pub closed: Vec<(DiskId, String)>,
     /// How far each of its disks has durably promised.
     pub horizons: Vec<(DiskId, Timestamp)>,
-    /// Rows and chunks that its new members have copied since the node started.
+    /// Rows and chunks that its new members have copied since the node started, plus the steps of their scans.
     pub copied: u64,
-    /// Their total size in bytes.
+    /// The size of those rows and chunks in bytes.
     pub copied_bytes: u64,
 }

@@ -62,6 +62,7 @@ impl Request {
             Self::ChangeCounts(_)
             | Self::ScanChunks(_)
             | Self::FetchRows(_)
+            | Self::Locate(_)
             | Self::SyncStatus(_)
             | Self::SyncFacts(_)
             | Self::SurveyTombstones(_)

@@ -7,9 +7,10 @@
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{Epoch, Generation, PartitionId};
+use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
+use ringfort_ring::level::Level;
 use ringfort_ring::quorum::Replica;
-use ringfort_types::id::{BucketId, RowKey};
+use ringfort_types::id::{BucketId, ChunkId, RowKey};
 use serde::{Deserialize, Serialize};
 
 /// What must a new member of these partitions adopt?
@@ -75,4 +76,34 @@ pub struct FetchedRow {
     pub state: Bytes,
     /// Length of its inline body in the payload.
     pub body_len: u32,
+}
+
+/// Where in a disk's log are these records? The answer only sets the order of a copy, so the disk need not vote.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocateRequest {
+    /// The disk.
+    pub disk: DiskId,
+    /// The records.
+    pub records: Vec<RecordName>,
+}
+
+impl LocateRequest {
+    /// The feature level at which every node knows this request.
+    pub const LEVEL: Level = Level(5);
+}
+
+/// Names a record of a disk's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RecordName {
+    /// A row.
+    Row(RowKey),
+    /// A chunk or a fragment.
+    Chunk(ChunkId),
+}
+
+/// The answer to a Locate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocateReply {
+    /// A sort key for each record, for as many as the disk found in time. Zero if the record is missing or has no body.
+    pub positions: Vec<u64>,
 }

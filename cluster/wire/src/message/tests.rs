@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 68] = [
+const KINDS: [(u16, &str); 69] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -354,6 +354,7 @@ const KINDS: [(u16, &str); 68] = [
     (30, "Digests"),
     (31, "ScanRows"),
     (32, "ScanChunks"),
+    (37, "Locate"),
     (33, "SyncStatus"),
     (35, "FetchRows"),
     (36, "SyncFacts"),

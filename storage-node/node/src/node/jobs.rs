@@ -69,6 +69,7 @@ impl Node {
             repair: limiter(pace.repair_bytes_per_s, usual.repair_bytes_per_s, 2),
             balance: limiter(pace.balance_bytes_per_s, usual.balance_bytes_per_s, 1),
             totals: Arc::clone(&self.inner.joins),
+            fruitless_passes: Default::default(),
             layouts: self.inner.layout.clone(),
         };
         let scrubber = Scrubber {

@@ -70,7 +70,7 @@ impl Node {
                 continue;
             };
             let totals = self.join_totals();
-            let copied = totals.rows + totals.chunks + totals.partitions;
+            let copied = totals.rows + totals.chunks + totals.steps + totals.partitions;
             let has_advanced = before.as_ref().is_none_or(|(known, was_copied)| {
                 *was_copied != copied
                     || !Arc::ptr_eq(known, layout) && has_move_ended(known, layout)

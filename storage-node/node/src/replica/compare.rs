@@ -12,14 +12,9 @@ use ringfort_wire::message::{
     ChangeCountsReply, DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply,
     ScanChunksRequest, ScanRowsReply, ScanRowsRequest,
 };
-use std::time::Duration;
-use tokio::time::Instant;
 
 /// How many rows or chunks one answer examines: a few milliseconds of work.
 const EXAMINE: usize = 4_000;
-/// How long one answer may spend describing chunks. Each takes a read, about 20 ms on a busy hard disk, and the caller waits ten
-/// seconds.
-const DESCRIBE: Duration = Duration::from_secs(2);
 
 impl DiskReplica {
     /// For each stripe, a count that grows whenever a digest that this disk has shown may no longer hold.
@@ -118,18 +113,10 @@ impl DiskReplica {
         })
     }
 
-    /// One page of the chunks in the requested leaves: as many as can be described before the caller times out.
+    /// One page of the chunks in the requested leaves: as many as can be described in one time slice.
     pub(crate) async fn scan_chunks(
         &self,
         request: ScanChunksRequest,
-    ) -> Result<ScanChunksReply, NodeError> {
-        self.scan_chunks_within(request, DESCRIBE).await
-    }
-
-    pub(super) async fn scan_chunks_within(
-        &self,
-        request: ScanChunksRequest,
-        time: Duration,
     ) -> Result<ScanChunksReply, NodeError> {
         let (masks, refused) = self.admitted(&request.wanted);
         let engine = self.inner.engine.clone();
@@ -147,7 +134,7 @@ impl DiskReplica {
         } else {
             scanned.examined
         };
-        let until = Instant::now() + time;
+        let slice = self.engine().time_slice();
         let count = named.len();
         let mut chunks = Vec::with_capacity(count);
         for (at, (id, _)) in named.into_iter().enumerate() {
@@ -160,7 +147,7 @@ impl DiskReplica {
                 };
                 chunks.push((chunk, facts.owner));
             }
-            if at + 1 < count && Instant::now() >= until {
+            if at + 1 < count && slice.is_over() {
                 examined = Some(id);
                 break;
             }

@@ -17,7 +17,8 @@ use ringfort_ring::recover::{begins_empty, is_recovered};
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    FetchRowsReply, FetchRowsRequest, FetchedRow, SyncFactsReply, SyncFactsRequest,
+    FetchRowsReply, FetchRowsRequest, FetchedRow, LocateReply, LocateRequest, SyncFactsReply,
+    SyncFactsRequest,
 };
 use std::collections::BTreeSet;
 
@@ -114,7 +115,14 @@ impl DiskReplica {
         })
     }
 
-    /// Complete rows, as many as fit in one answer.
+    /// Where records are in this disk's log.
+    pub(crate) async fn locate(&self, request: LocateRequest) -> Result<LocateReply, NodeError> {
+        let located = self.inner.engine.locate(request.records).await;
+        let positions = located.map_err(node_error)?;
+        Ok(LocateReply { positions })
+    }
+
+    /// Complete rows, as many as fit in one answer and can be read in time.
     pub(crate) async fn fetch_rows(
         &self,
         request: FetchRowsRequest,
@@ -125,30 +133,42 @@ impl DiskReplica {
                 "too many rows in one request",
             ));
         }
-        let mut rows = Vec::with_capacity(request.rows.len());
-        let mut bodies = Vec::new();
-        let mut states = 0;
+        let engine = &self.inner.engine;
+        let (mut found, slice) = (Vec::new(), engine.time_slice());
+        let (mut state_bytes, mut body_bytes) = (0_usize, 0_usize);
         for (to, partition, epoch, key) in &request.rows {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             let row = match is_this {
-                true => self.inner.engine.row(key).map_err(node_error)?,
+                true => engine.look_up(|it| it.row(key)).await.map_err(node_error)?,
                 false => None,
             };
-            let Some(row) = row.filter(|row| row.partition == *partition) else {
+            let row = row.filter(|row| row.partition == *partition);
+            if let Some(row) = &row {
+                state_bytes += row.state.len();
+                body_bytes += row.body.len() as usize;
+            }
+            let is_full = state_bytes.max(body_bytes) > FetchRowsRequest::ANSWER_BYTES;
+            if (is_full || slice.is_over()) && !found.is_empty() {
+                break;
+            }
+            found.push(row);
+        }
+        engine.prefetch_bodies(&found).await.map_err(node_error)?;
+        let (mut rows, slice) = (Vec::with_capacity(found.len()), engine.time_slice());
+        let mut bodies = Vec::with_capacity(body_bytes);
+        for row in found {
+            if !rows.is_empty() && slice.is_over() {
+                break;
+            }
+            let Some(row) = row else {
                 rows.push(None);
                 continue;
             };
             // If the body is unreadable, another member's copy is used.
-            let Ok(body) = self.inner.engine.body(&row).await else {
+            let Ok(body) = engine.body(&row).await else {
                 rows.push(None);
                 continue;
             };
-            let is_over = states + row.state.len() > FetchRowsRequest::ANSWER_BYTES
-                || bodies.len() + body.len() > FetchRowsRequest::ANSWER_BYTES;
-            if is_over && !rows.is_empty() {
-                break;
-            }
-            states += row.state.len();
             bodies.extend_from_slice(&body);
             rows.push(Some(FetchedRow {
                 accepted: row.ballot,

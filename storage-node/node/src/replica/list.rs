@@ -1,8 +1,8 @@
 //! Lists the rows of a bucket's shards on one node. The disks' rows are merged in key order, common prefixes are folded and
-//! skipped, and the work is bounded by the rows examined rather than the rows found.
+//! skipped, and the work is bounded by time and by the rows examined.
 
 use super::{DiskReplica, node_error};
-use ringfort_engine::{Engine, EngineError, ListedRow, is_bare};
+use ringfort_engine::{Engine, EngineError, ListedRow, TimeSlice, is_bare};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
@@ -161,6 +161,7 @@ pub(super) type Source = (Engine, Vec<bool>);
 /// Rows of one disk in order, fetched in batches.
 struct Cursor {
     engine: Engine,
+    slice: TimeSlice,
     is_asked: Vec<bool>,
     batch: VecDeque<ListedRow>,
     /// How many rows to read next.
@@ -179,6 +180,7 @@ impl Cursor {
             let Some(from) = self.next.take() else {
                 return Ok(());
             };
+            self.batch_len = self.batch_len.min(self.slice.next_batch());
             let range = (from.as_ref().map(Vec::as_slice), up_to);
             let rows = self.engine.list_objects(
                 request.bucket,
@@ -199,6 +201,11 @@ impl Cursor {
                 .min(4 * self.batch_len);
         }
         Ok(())
+    }
+
+    /// Whether it would have to read on, and has no time left.
+    fn is_out_of_time(&self) -> bool {
+        self.batch.is_empty() && self.next.is_some() && self.slice.is_over()
     }
 
     fn head(&self) -> Option<&[u8]> {
@@ -244,6 +251,7 @@ impl Walk {
                 let shards = is_asked.iter().filter(|it| **it).count();
                 let expected = limit.saturating_mul(shards) / request.shards.len().max(1);
                 Cursor {
+                    slice: engine.time_slice(),
                     engine,
                     is_asked,
                     batch: VecDeque::new(),
@@ -304,7 +312,8 @@ impl Walk {
         loop {
             // Dead rows count against the frame as well as live ones.
             let is_page_full = live >= live_max || entries >= entries_max || bytes >= BYTES_MAX;
-            if is_page_full || self.examined >= examine_limit {
+            let is_late = self.examined > 0 && self.cursors.iter().any(Cursor::is_out_of_time);
+            if is_page_full || is_late || self.examined >= examine_limit {
                 return Ok(Some(position));
             }
             let Some((row, shard)) = self.next(request)? else {

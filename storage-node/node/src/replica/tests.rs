@@ -13,6 +13,7 @@ mod locks;
 mod long_keys;
 mod looks;
 mod register;
+mod seeks;
 
 use super::*;
 use futures_util::poll;
@@ -52,6 +53,8 @@ fn options() -> EngineOptions {
     EngineOptions {
         segment_bytes: 1 << 20,
         reserve_bytes: 0,
+        // Pages must not depend on the machine's load.
+        scan_time: std::time::Duration::from_secs(3_600),
         ..EngineOptions::default()
     }
 }

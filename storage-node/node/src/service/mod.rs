@@ -166,6 +166,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             let (reply, bodies) = disk.fetch_rows(request).await?;
             Ok((Response::FetchRows(reply), bodies))
         }
+        Request::Locate(request) => {
+            let disk = node.disk(request.disk)?;
+            plain(Response::Locate(disk.locate(request).await?))
+        }
         Request::SyncStatus(_) => plain(Response::SyncStatus(sync_status(node))),
         Request::StartScrub(request) => plain(Response::StartScrub(node.start_scrub(&request))),
         Request::ScrubStatus(_) => plain(Response::ScrubStatus(ScrubStatusReply {
@@ -396,7 +400,7 @@ fn sync_status(node: &Node) -> SyncStatusReply {
             }
         }
         let totals = node.join_totals();
-        reply.copied = totals.rows + totals.chunks;
+        reply.copied = totals.rows + totals.chunks + totals.steps;
         reply.copied_bytes = totals.bytes;
     }
     reply

@@ -423,6 +423,8 @@ impl Settings {
                 segment_bytes: 8 << 10,
                 segments_open: 4,
                 removals_at_once: 16,
+                // Without ballast, every listing and scan is cut short, as on a very slow disk.
+                scan_time: usual.scan_time * u32::from(self.has_ballast),
                 hung_after: Duration::from_secs(5),
                 ..usual
             },

@@ -169,6 +169,13 @@ impl Filling {
                 after: self.flag.then_some(ChunkId(self.id)),
                 limit: self.small,
             }),
+            Request::Locate(LocateRequest {
+                disk: DiskId(self.id),
+                records: vec![
+                    RecordName::Row(self.row()),
+                    RecordName::Chunk(ChunkId(self.id)),
+                ],
+            }),
             Request::SyncStatus(SyncStatusRequest {}),
             Request::FetchRows(FetchRowsRequest {
                 rows: vec![(self.to(), self.partition(), self.epoch(), self.row())],

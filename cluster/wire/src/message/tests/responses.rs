@@ -153,6 +153,9 @@ impl Filling {
                 examined: self.flag.then_some(ChunkId(self.id)),
                 refused: vec![self.u32()],
             }),
+            Response::Locate(LocateReply {
+                positions: vec![self.number],
+            }),
             Response::SyncStatus(SyncStatusReply {
                 layout_version: self.number,
                 synced: vec![(DiskId(self.id), self.partition(), self.epoch())],

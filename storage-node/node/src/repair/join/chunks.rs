@@ -1,18 +1,20 @@
 //! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A writer
 //! that has stored a chunk on a majority of the old members may still refer to it in a later Accept.
 
-use super::{Batch, Joiner, LISTING_COST_BYTES, PIECE, Source};
-use futures_util::stream::{self, StreamExt};
+use super::window::{Holder, Stretch, WINDOW_BYTES, Wanted, Window};
+use super::{Batch, Joiner, PIECE, Source, is_silence};
+use futures_util::future::{FutureExt as _, join_all};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, ScanChunksRequest};
+use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, RecordName, ScanChunksRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Chunks fetched at the same time.
-const FETCHED_AT_ONCE: usize = 4;
+/// Chunks in one window. Each is held twice while the window is built, and names its owner's key.
+const WINDOW_CHUNKS: usize = WINDOW_BYTES / 1024;
+const NO_ROOM: &str = "this disk has no space for its chunks";
 
 /// The result of fetching one chunk from one holder.
 enum FetchOutcome {
@@ -21,176 +23,192 @@ enum FetchOutcome {
     Gone,
     /// The holder cannot read it.
     Rotten,
-    /// This disk has no room for it.
-    NoRoom,
+    Silent,
     Failed(String),
 }
 
-/// A chunk that was listed but has not been copied yet.
-struct MissingChunk {
+/// A chunk to copy.
+struct ChunkToCopy {
+    chunk: ChunkRef,
+    owner: ChunkOwner,
     partition: PartitionId,
-    /// Whether it is unreadable on every holder that listed it.
-    is_rotten: bool,
-    why: String,
+    /// The holders that have listed it, and have neither deleted it nor found it damaged since.
+    holders: Vec<DiskId>,
+    is_damaged: bool,
+    why: Option<String>,
+}
+
+impl Wanted for ChunkToCopy {
+    fn name(&self) -> RecordName {
+        RecordName::Chunk(self.chunk.id)
+    }
+}
+
+/// A pass over one old member's chunks.
+struct Cursor {
+    disk: DiskId,
+    after: Option<ChunkId>,
+    /// The partitions that it has answered for on every page.
+    shown: BTreeSet<PartitionId>,
 }
 
 impl Joiner {
     /// Copies the chunks, and fails the partitions in which that is not possible.
     pub(super) async fn copy_chunks(&self, batch: &mut Batch<'_>) {
         let mut answered = BTreeSet::new();
-        // Chunks that one holder listed but could not deliver; another holder may.
-        let mut lacking: BTreeMap<ChunkId, MissingChunk> = BTreeMap::new();
-        let sources: Vec<DiskId> = batch.sources.keys().copied().collect();
-        for disk in sources {
-            self.copy_chunks_of(batch, disk, &mut lacking, &mut answered)
-                .await;
+        let (mut cursors, mut left) = (Vec::new(), Vec::new());
+        for (&disk, source) in &batch.sources {
+            let (after, shown) = (None, source.of.keys().copied().collect());
+            cursors.push(Cursor { disk, after, shown });
         }
-        for (chunk, lacking) in lacking {
-            if batch.disk.has_chunk(chunk) {
+        while !cursors.is_empty() {
+            let mut window = self.list_window(batch, &mut cursors, &mut answered).await;
+            let (shared, is_copying) = (&*batch, &AtomicBool::new(true));
+            let copy = |holder, one| self.copy_chunk(shared, is_copying, holder, one).boxed();
+            let own = (shared.disk.id(), shared.limiter);
+            left.extend(self.transfer(own, &mut window, copy).await);
+        }
+        for lacking in left {
+            let (chunk, is_nowhere) = (lacking.chunk.id, lacking.holders.is_empty());
+            // It has been deleted, or another holder has listed it in a later window.
+            if (is_nowhere && !lacking.is_damaged) || batch.disk.has_chunk(chunk) {
                 continue;
             }
             // Every holder has answered, and those that have the chunk cannot read it. There is nothing to copy, and waiting
             // would block the partition forever. A reader that still needs the chunk is told that it is damaged.
-            if lacking.is_rotten && batch.all_heard(lacking.partition, &answered) {
+            if is_nowhere && batch.all_heard(lacking.partition, &answered) {
                 tracing::error!(%chunk, partition = %lacking.partition, "no replica can read a chunk; it is not copied");
                 // The queue reports it, if an object needs it.
                 batch.disk.note_rotten_chunk(chunk);
                 continue;
             }
-            batch.fail(lacking.partition, format!("chunk {chunk}: {}", lacking.why));
+            let why = lacking.why.as_deref().unwrap_or("no holder can deliver it");
+            batch.fail(lacking.partition, format!("chunk {chunk}: {why}"));
         }
         batch.require_majority(&answered, "listed all of its chunks");
     }
 
-    async fn copy_chunks_of(
+    /// Lists chunks on all holders at once, until a window is full. Removes the cursors that end or fail.
+    async fn list_window(
         &self,
         batch: &mut Batch<'_>,
-        disk: DiskId,
-        lacking: &mut BTreeMap<ChunkId, MissingChunk>,
+        cursors: &mut Vec<Cursor>,
         answered: &mut BTreeSet<(PartitionId, DiskId)>,
-    ) {
-        let mut after = None;
-        let mut refused: BTreeSet<PartitionId> = BTreeSet::new();
-        loop {
-            let Some(source) = batch.sources.get(&disk) else {
-                return;
-            };
-            let wanted = batch.leaf_sets(source);
-            if wanted.is_empty() {
-                return;
+    ) -> Window<ChunkToCopy> {
+        // By digest too, so that one holder's wrong description does not condemn the others' copies.
+        let mut listed: BTreeMap<(ChunkId, [u8; 32]), ChunkToCopy> = BTreeMap::new();
+        while !cursors.is_empty() && listed.len() < WINDOW_CHUNKS {
+            let mut pages = Vec::new();
+            for cursor in std::mem::take(cursors) {
+                pages.push(self.list_page(batch, cursor));
             }
-            let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
-            batch.limiter.give_way(LISTING_COST_BYTES).await;
-            let request = ScanChunksRequest {
-                wanted,
-                after,
-                limit: PIECE,
-            };
-            let Ok((reply, _)) = self.ask(source.node, request).await else {
-                return;
-            };
-            refused.extend(reply.refused.iter().filter_map(|at| {
-                let at = usize::try_from(*at).ok()?;
-                partitions.get(at).copied()
-            }));
-            let has_gone = AtomicBool::new(false);
-            let ended = self.fetch_all(batch, source, reply.chunks, &has_gone).await;
-            for (chunk, partition, fetched) in ended {
-                let (is_rotten, why) = match fetched {
-                    FetchOutcome::Copied(_) | FetchOutcome::Gone => continue,
-                    FetchOutcome::Rotten => (true, "it is damaged".to_owned()),
-                    FetchOutcome::NoRoom => {
+            let pages = join_all(pages).await;
+            for (cursor, chunks) in pages.into_iter().flatten() {
+                for (chunk, owner) in chunks {
+                    let partition = batch.disk.partition_of_chunk(chunk.id);
+                    let lacks = partition.filter(|_| !batch.disk.has_chunk(chunk.id));
+                    let Some(partition) = lacks else { continue };
+                    if !batch.disk.has_room_for_copies() {
                         // Fail at once, so that its other chunks need not be listed.
-                        batch.fail(partition, "this disk has no space for its chunks");
+                        batch.fail(partition, NO_ROOM);
                         continue;
                     }
-                    FetchOutcome::Failed(why) => (false, why),
-                };
-                let known = lacking.entry(chunk).or_insert(MissingChunk {
-                    partition,
-                    is_rotten: true,
-                    why,
-                });
-                known.is_rotten &= is_rotten;
-            }
-            if has_gone.load(Ordering::Relaxed) {
-                return;
-            }
-            after = reply.examined;
-            if after.is_none() {
-                let shown = partitions
-                    .into_iter()
-                    .filter(|partition| !refused.contains(partition));
-                answered.extend(shown.map(|partition| (partition, disk)));
-                return;
+                    let new = ChunkToCopy {
+                        chunk,
+                        owner,
+                        partition,
+                        holders: Vec::new(),
+                        is_damaged: false,
+                        why: None,
+                    };
+                    let known = listed.entry((chunk.id, chunk.digest)).or_insert(new);
+                    known.holders.push(cursor.disk);
+                }
+                match cursor.after {
+                    Some(_) => cursors.push(cursor),
+                    None => answered.extend(cursor.shown.iter().map(|it| (*it, cursor.disk))),
+                }
             }
         }
+        let mut window = Window::new();
+        for one in listed.into_values() {
+            let holders = batch.holders(&one.holders);
+            window.push(one, 0, holders);
+        }
+        window
     }
 
-    async fn fetch_all(
+    async fn list_page(
         &self,
         batch: &Batch<'_>,
-        source: &Source,
-        chunks: Vec<(ChunkRef, ChunkOwner)>,
-        has_gone: &AtomicBool,
-    ) -> Vec<(ChunkId, PartitionId, FetchOutcome)> {
-        let lacking = chunks
-            .into_iter()
-            .filter(|(chunk, _)| !batch.disk.has_chunk(chunk.id));
+        mut cursor: Cursor,
+    ) -> Option<(Cursor, Vec<(ChunkRef, ChunkOwner)>)> {
+        let source = batch.sources.get(&cursor.disk)?;
+        let wanted = Some(batch.leaf_sets(source)).filter(|sets| !sets.is_empty())?;
+        let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
+        let request = ScanChunksRequest {
+            wanted,
+            after: cursor.after,
+            limit: PIECE,
+        };
+        let page = self.scan(batch, source.node, request, cursor.after.is_some());
+        let reply = page.await.ok()?;
+        for at in reply.refused {
+            cursor.shown.remove(partitions.get(at as usize)?);
+        }
+        cursor.after = reply.examined;
+        Some((cursor, reply.chunks))
+    }
+
+    /// Copies a stretch of one chunk. Returns it if the holder has not delivered, and whether the holder has stopped answering.
+    async fn copy_chunk(
+        &self,
+        batch: &Batch<'_>,
+        is_copying: &AtomicBool,
+        (holder, _): Holder,
+        mut stretch: Stretch<ChunkToCopy>,
+    ) -> (Stretch<ChunkToCopy>, bool) {
+        // The queue of missing chunks may have been quicker.
+        stretch.retain(|(_, one)| !batch.disk.has_chunk(one.chunk.id));
+        let Some((_, one)) = stretch.front_mut() else {
+            return (stretch, false);
+        };
         // Waiting first spaces the copies. But a run of failures must end quickly, or the move would look stalled.
-        let is_copying = &AtomicBool::new(true);
-        stream::iter(lacking)
-            .map(|(chunk, owner)| async move {
-                let partition = batch.disk.partition_of_chunk(chunk.id)?;
-                let waits_first = is_copying.load(Ordering::Relaxed);
-                if waits_first {
-                    batch.limiter.take(chunk.len as usize).await;
+        let waits_first = is_copying.load(Ordering::Relaxed);
+        if waits_first {
+            batch.limiter.take(one.chunk.len as usize).await;
+        }
+        let fetched = self.fetch_one(batch, &batch.sources[&holder], one).await;
+        let is_copied = matches!(fetched, FetchOutcome::Copied(_));
+        is_copying.store(is_copied, Ordering::Relaxed);
+        one.is_damaged |= matches!(fetched, FetchOutcome::Rotten);
+        match fetched {
+            FetchOutcome::Copied(bytes) => {
+                {
+                    let mut totals = self.totals.lock();
+                    totals.chunks += 1;
+                    totals.bytes += u64::try_from(bytes).unwrap_or(0);
                 }
-                // Do not ask a silent holder for each of a thousand chunks: the others have them too.
-                let fetched = if has_gone.load(Ordering::Relaxed) {
-                    FetchOutcome::Failed("its holder no longer answers".to_owned())
-                } else {
-                    self.fetch_one(batch, source, partition, chunk, &owner, has_gone)
-                        .await
-                };
-                is_copying.store(
-                    matches!(fetched, FetchOutcome::Copied(_)),
-                    Ordering::Relaxed,
-                );
-                if let FetchOutcome::Copied(bytes) = fetched {
-                    {
-                        let mut totals = self.totals.lock();
-                        totals.chunks += 1;
-                        totals.bytes += u64::try_from(bytes).unwrap_or(0);
-                    }
-                    if !waits_first {
-                        batch.limiter.take(bytes).await;
-                    }
+                if !waits_first {
+                    batch.limiter.take(bytes).await;
                 }
-                Some((chunk.id, partition, fetched))
-            })
-            .buffer_unordered(FETCHED_AT_ONCE)
-            .filter_map(std::future::ready)
-            .collect()
-            .await
+                stretch.pop_front();
+            }
+            FetchOutcome::Gone | FetchOutcome::Rotten => one.holders.retain(|it| *it != holder),
+            FetchOutcome::Failed(why) => one.why = Some(why),
+            FetchOutcome::Silent => return (stretch, true),
+        }
+        (stretch, false)
     }
 
-    async fn fetch_one(
-        &self,
-        batch: &Batch<'_>,
-        source: &Source,
-        partition: PartitionId,
-        chunk: ChunkRef,
-        owner: &ChunkOwner,
-        has_gone: &AtomicBool,
-    ) -> FetchOutcome {
-        let (Some(to), Some(learning)) =
-            (source.of.get(&partition), batch.learning.get(&partition))
+    async fn fetch_one(&self, batch: &Batch<'_>, from: &Source, one: &ChunkToCopy) -> FetchOutcome {
+        let (partition, chunk, owner) = (one.partition, one.chunk, &one.owner);
+        let (Some(to), Some(learning)) = (from.of.get(&partition), batch.learning.get(&partition))
         else {
             return FetchOutcome::Failed("its partition is not being copied".to_owned());
         };
         if !batch.disk.has_room_for_copies() {
-            return FetchOutcome::NoRoom;
+            return FetchOutcome::Failed(NO_ROOM.to_owned());
         }
         let request = FetchChunkRequest {
             to: *to,
@@ -200,7 +218,7 @@ impl Joiner {
             from: 0,
             len: chunk.len,
         };
-        let data: Payload = match self.ask(source.node, request).await {
+        let data: Payload = match self.ask_with_retries(from.node, request).await {
             Ok((FetchChunkReply::Found, data)) => data,
             Ok((FetchChunkReply::Missing, _)) => return FetchOutcome::Gone,
             Ok((FetchChunkReply::Refused(_), _)) => {
@@ -209,11 +227,8 @@ impl Joiner {
             Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
                 return FetchOutcome::Rotten;
             }
-            Err(error) => {
-                let is_silent = matches!(error, CallError::TimedOut | CallError::Unreachable(_));
-                has_gone.fetch_or(is_silent, Ordering::Relaxed);
-                return FetchOutcome::Failed(error.to_string());
-            }
+            Err(error) if is_silence(&error) => return FetchOutcome::Silent,
+            Err(error) => return FetchOutcome::Failed(error.to_string()),
         };
         let bytes = data.len();
         match batch

@@ -12,6 +12,8 @@ mod merge;
 mod rows;
 #[cfg(test)]
 pub(super) mod tests;
+mod transfer;
+pub(super) mod window;
 
 use super::pools::{RebuildTotals, Rebuilder};
 use crate::replica::{DiskReplica, Learning};
@@ -24,17 +26,24 @@ use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::{Replica, majority};
 use ringfort_types::id::Payload;
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{Call, LeafSet};
+use ringfort_wire::message::{Call, LeafSet, SyncFactsRequest};
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep};
+use window::Holder;
 
 /// How long one request of a copy may take.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// Partitions copied in one pass.
-const BATCH: usize = 128;
+/// How long to wait before each further attempt at a request.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+/// After this many passes that scanned and finished nothing, a disk's scans no longer count as progress.
+const FRUITLESS_PASSES_MAX: u32 = 3;
+/// Partitions copied in one pass. Each pass crosses the holders' logs, so it takes as many as one request can name.
+const BATCH: usize = SyncFactsRequest::MAX;
 /// Rows or chunks listed in one answer.
 const PIECE: u16 = 1_000;
 /// One such answer disturbs clients about as much as copying this many bytes.
@@ -73,6 +82,8 @@ pub struct JoinTotals {
     pub settled: u64,
     /// What all its members have repaired in pools.
     pub pools: RebuildTotals,
+    /// Steps that copy nothing themselves, such as the pages of a long scan.
+    pub steps: u64,
 }
 
 /// How one batch ended.
@@ -93,6 +104,8 @@ pub(crate) struct Joiner {
     pub(crate) repair: RateLimiter,
     pub(crate) balance: RateLimiter,
     pub(crate) totals: Arc<Mutex<JoinTotals>>,
+    /// By disk, since it last finished a partition.
+    pub(crate) fruitless_passes: Mutex<BTreeMap<DiskId, u32>>,
     /// Delivers newer layouts while a batch is being copied.
     pub(crate) layouts: watch::Receiver<Option<Arc<Layout>>>,
 }
@@ -155,10 +168,15 @@ impl Joiner {
             .collect();
         let copying = some.iter().map(|one| one.partition).collect();
         let (finish, finished) = oneshot::channel();
-        let mut has_copied = false;
+        let (mut has_copied, mut has_yielded) = (false, false);
+        let steps = self.totals.lock().steps;
         let copy = async {
             for group in groups {
-                has_copied |= self.copy_group(disk, layout, group, is_repair).await;
+                tokio::select! {
+                    biased;
+                    done = self.copy_group(disk, layout, group, is_repair) => has_copied |= done,
+                    () = self.until_rebuild_waits(disk), if !is_repair => has_yielded = true,
+                }
             }
             // The receiver is awaited in the same `join!`.
             let _ = finish.send(());
@@ -167,14 +185,46 @@ impl Joiner {
             copy,
             self.activate_memberships_meanwhile(disk, &copying, finished)
         );
+        let has_scanned = self.totals.lock().steps > steps;
+        let mut fruitless = self.fruitless_passes.lock();
+        let passes = fruitless.entry(disk.id()).or_default();
+        *passes = u32::from(!has_copied) * (*passes + u32::from(has_scanned));
         match (has_copied, has_more) {
+            _ if has_yielded => BatchOutcome::More,
             (false, _) => BatchOutcome::Stuck,
             (true, true) => BatchOutcome::More,
             (true, false) => BatchOutcome::Idle,
         }
     }
 
+    /// Resolves when the disk could rebuild a lost replica. A pass that only rebalances may take days, so it then ends.
+    async fn until_rebuild_waits(&self, disk: &DiskReplica) {
+        loop {
+            sleep(Duration::from_secs(2)).await;
+            let layout = self.layouts.borrow().clone();
+            let Some(layout) = layout else { continue };
+            let is_ready = |one: &Learning| is_repair(&layout, one) && !disk.must_adopt(one);
+            if disk.learning(&layout).iter().any(is_ready) {
+                return;
+            }
+        }
+    }
+
+    /// Keeps a move from looking stuck while it fills a window, unless the disk only repeats passes that fail.
+    pub(super) fn note_step(&self, disk: DiskId) {
+        let fruitless = self.fruitless_passes.lock().get(&disk).copied();
+        self.totals.lock().steps += u64::from(fruitless < Some(FRUITLESS_PASSES_MAX));
+    }
+
+    /// Whether the move has been taken back or replaced.
+    pub(super) fn is_outdated(&self, learning: &Learning) -> bool {
+        let layout = self.layouts.borrow();
+        let row = layout.as_ref().and_then(|it| it.row(learning.partition));
+        row.is_some_and(|row| row.epoch > learning.epoch)
+    }
+
     /// Copies partitions that are all coded or all replicated, and returns whether any is now complete.
+    #[boxed]
     async fn copy_group(
         &self,
         disk: &DiskReplica,
@@ -194,11 +244,7 @@ impl Joiner {
         let mut batch = Batch::new(layout, disk, some, limiter);
         if is_coded {
             let rebuilder = Rebuilder::new(self, disk, limiter);
-            for one in batch.learning.values() {
-                if let Err(why) = Box::pin(rebuilder.join(layout, one)).await {
-                    batch.failed.insert(one.partition, why);
-                }
-            }
+            batch.failed = Box::pin(rebuilder.join(layout, &batch.learning)).await;
         } else {
             self.adopt_as_stayer(layout, &mut batch).await;
             self.copy_rows(&mut batch).await;
@@ -222,6 +268,41 @@ impl Joiner {
         }
         self.totals.lock().partitions += u64::try_from(done.len()).unwrap_or(0);
         !done.is_empty()
+    }
+
+    /// One page of a scan. Only a scan that has begun is worth a retry: a holder that is down must not delay every pass.
+    async fn scan<C: Call + Clone>(
+        &self,
+        batch: &Batch<'_>,
+        node: NodeId,
+        request: C,
+        has_begun: bool,
+    ) -> Result<C::Reply, CallError> {
+        batch.limiter.give_way(LISTING_COST_BYTES).await;
+        if !has_begun {
+            return Ok(self.ask(node, request).await?.0);
+        }
+        let (reply, _) = self.ask_with_retries(node, request).await?;
+        self.note_step(batch.disk.id());
+        Ok(reply)
+    }
+
+    /// Outlasts a broken connection or one timeout, and gives up before the move looks stuck.
+    async fn ask_with_retries<C: Call + Clone>(
+        &self,
+        node: NodeId,
+        request: C,
+    ) -> Result<(C::Reply, Payload), CallError> {
+        let until = Instant::now() + DEADLINE * 3 / 2;
+        for pause in RETRY_PAUSES {
+            let attempt = request.clone();
+            match self.ask(node, attempt).await {
+                Err(error) if is_silence(&error) && Instant::now() < until => {}
+                answer => return answer,
+            }
+            sleep(pause).await;
+        }
+        self.ask(node, request).await
     }
 
     async fn ask<C: Call>(
@@ -279,6 +360,11 @@ impl<'a> Batch<'a> {
 
     fn fail(&mut self, partition: PartitionId, why: impl Into<String>) {
         self.failed.entry(partition).or_insert_with(|| why.into());
+    }
+
+    fn holders(&self, disks: &[DiskId]) -> Vec<Holder> {
+        let holder = |disk: &DiskId| Some((*disk, self.sources.get(disk)?.node));
+        disks.iter().filter_map(holder).collect()
     }
 
     fn under_way(&self) -> impl Iterator<Item = &Learning> {
@@ -344,6 +430,10 @@ impl<'a> Batch<'a> {
             })
             .collect()
     }
+}
+
+const fn is_silence(error: &CallError) -> bool {
+    matches!(error, CallError::TimedOut | CallError::Unreachable(_))
 }
 
 /// Whether a move rebuilds a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from

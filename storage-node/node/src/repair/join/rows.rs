@@ -1,19 +1,21 @@
 //! Copies the rows of a batch, in one merged pass over the old members' rows in key order. A row that a majority holds is copied;
-//! an undecided (open) row is settled by an identity round, in which this disk votes.
+//! an undecided (open) row is settled by an identity round, in which this disk votes. Rows are judged in key order, and fetched
+//! in the order of the holders' logs, a window at a time.
 
 use super::judge::{RowVerdict, judge};
-use super::{Batch, Joiner, LISTING_COST_BYTES, PIECE};
+use super::window::{Holder, Stretch, Wanted, Window};
+use super::{Batch, Joiner, PIECE, is_silence};
+use futures_util::future::{FutureExt as _, join_all};
 use futures_util::stream::{self, StreamExt};
+use parking_lot::Mutex;
 use ringfort_coordinator::BucketRef;
 use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{Payload, RowKey};
-use ringfort_wire::message::{FetchRowsRequest, FetchedRow, ScanRowsRequest};
+use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RecordName, ScanRowsRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Rows stored at the same time.
-const STORED_AT_ONCE: usize = 128;
 /// Rows settled at the same time.
 const SETTLED_AT_ONCE: usize = 8;
 /// Besides its bytes, a row disturbs clients about as much as copying this many more. Settling it takes a whole write.
@@ -21,6 +23,8 @@ const ROW_COST_BYTES: u64 = 8 << 10;
 const SETTLING_COST_BYTES: u64 = 64 << 10;
 
 type Order = (bool, Vec<u8>);
+/// The partitions that have failed, while several holders deliver at once.
+type Failures = Mutex<BTreeMap<PartitionId, String>>;
 
 /// A pass over one old member's rows.
 #[derive(Default)]
@@ -39,7 +43,14 @@ struct RowToCopy {
     key: RowKey,
     partition: PartitionId,
     ballot: Ballot,
-    holders: Vec<DiskId>,
+}
+
+impl Wanted for RowToCopy {
+    const STRETCH: usize = FetchRowsRequest::MAX;
+
+    fn name(&self) -> RecordName {
+        RecordName::Row(self.key.clone())
+    }
 }
 
 impl Joiner {
@@ -50,7 +61,7 @@ impl Joiner {
             .keys()
             .map(|disk| (*disk, Cursor::default()))
             .collect();
-        let mut wanted = Vec::new();
+        let mut wanted = Window::new();
         let mut open = Vec::new();
         loop {
             self.fill(batch, &mut cursors).await;
@@ -61,15 +72,14 @@ impl Joiner {
                 break;
             };
             consider(batch, &mut cursors, &order, &mut wanted, &mut open);
-            if wanted.len() >= FetchRowsRequest::MAX {
-                self.copy(batch, std::mem::take(&mut wanted), &mut open)
-                    .await;
+            if wanted.is_full() {
+                self.copy(batch, &mut wanted).await;
             }
             if open.len() >= FetchRowsRequest::MAX {
                 self.settle(batch, std::mem::take(&mut open)).await;
             }
         }
-        self.copy(batch, wanted, &mut open).await;
+        self.copy(batch, &mut wanted).await;
         self.settle(batch, open).await;
         let answered: BTreeSet<_> = cursors
             .iter()
@@ -87,142 +97,139 @@ impl Joiner {
         batch.require_majority(&answered, "listed all of its rows");
     }
 
-    /// Fetches the next rows for every cursor that has run out.
+    /// Fetches rows until no cursor has run out. The others fetch ahead meanwhile, so that all holders work at once.
     async fn fill(&self, batch: &Batch<'_>, cursors: &mut BTreeMap<DiskId, Cursor>) {
-        for (disk, cursor) in cursors {
-            let Some(source) = batch.sources.get(disk) else {
-                continue;
-            };
-            while cursor.queue.is_empty() && !cursor.is_done && !cursor.has_failed {
-                let wanted = batch.leaf_sets(source);
-                if wanted.is_empty() {
-                    cursor.is_done = true;
-                    break;
+        let has_run_out = |cursor: &Cursor| !cursor.is_done && cursor.queue.is_empty();
+        while cursors.values().any(has_run_out) {
+            let mut pages = Vec::new();
+            for (disk, cursor) in &mut *cursors {
+                if !cursor.is_done && cursor.queue.len() < usize::from(PIECE) {
+                    pages.push(self.advance(batch, *disk, cursor));
                 }
-                let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
-                batch.limiter.give_way(LISTING_COST_BYTES).await;
-                let request = ScanRowsRequest {
-                    wanted,
-                    after: cursor.after.clone(),
-                    limit: PIECE,
-                };
-                let Ok((reply, _)) = self.ask(source.node, request).await else {
-                    cursor.has_failed = true;
-                    break;
-                };
-                let refused = reply.refused.into_iter().filter_map(|at| {
-                    let at = usize::try_from(at).ok()?;
-                    partitions.get(at).copied()
-                });
-                cursor.refused.extend(refused);
-                cursor.queue.extend(
-                    reply.rows.into_iter().map(|(key, partition, ballot)| {
-                        (row_order_key(&key), key, partition, ballot)
-                    }),
-                );
-                cursor.is_done = reply.examined.is_none();
-                cursor.after = reply.examined;
             }
+            join_all(pages).await;
         }
+    }
+
+    async fn advance(&self, batch: &Batch<'_>, disk: DiskId, cursor: &mut Cursor) {
+        let source = &batch.sources[&disk];
+        let wanted = batch.leaf_sets(source);
+        if wanted.is_empty() {
+            cursor.is_done = true;
+            return;
+        }
+        let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
+        let request = ScanRowsRequest {
+            wanted,
+            after: cursor.after.clone(),
+            limit: PIECE,
+        };
+        let page = self.scan(batch, source.node, request, cursor.after.is_some());
+        let Ok(reply) = page.await else {
+            (cursor.is_done, cursor.has_failed) = (true, true);
+            cursor.queue.clear();
+            return;
+        };
+        let refused = reply.refused.into_iter().filter_map(|at| {
+            let at = usize::try_from(at).ok()?;
+            partitions.get(at).copied()
+        });
+        cursor.refused.extend(refused);
+        for (key, partition, ballot) in reply.rows {
+            let order = row_order_key(&key);
+            cursor.queue.push_back((order, key, partition, ballot));
+        }
+        cursor.is_done = reply.examined.is_none();
+        cursor.after = reply.examined;
     }
 
     /// Fetches rows from their holders. A row that is no longer available at its ballot counts as open: it was overwritten,
     /// perhaps by a write that is not chosen, and skipping it would lose the chosen value.
-    async fn copy(
-        &self,
-        batch: &mut Batch<'_>,
-        wanted: Vec<RowToCopy>,
-        open: &mut Vec<(RowKey, PartitionId)>,
-    ) {
-        let mut of_holder: BTreeMap<DiskId, VecDeque<RowToCopy>> = BTreeMap::new();
-        for (turn, row) in wanted.into_iter().enumerate() {
-            if batch.failed.contains_key(&row.partition) {
-                continue;
-            }
-            match row.holders.get(turn % row.holders.len().max(1)) {
-                Some(holder) => of_holder.entry(*holder).or_default().push_back(row),
-                None => open.push((row.key, row.partition)),
-            }
-        }
-        for (holder, mut rows) in of_holder {
-            while !rows.is_empty() {
-                let reached = self.copy_some(batch, holder, &mut rows, open).await;
-                if reached == 0 {
-                    open.extend(rows.drain(..).map(|row| (row.key, row.partition)));
+    async fn copy(&self, batch: &mut Batch<'_>, wanted: &mut Window<RowToCopy>) {
+        let failures = Mutex::new(std::mem::take(&mut batch.failed));
+        let (shared, failed, own) = (&*batch, &failures, batch.disk.id());
+        let copy = |holder, rows| self.copy_stretch(shared, failed, holder, rows).boxed();
+        let left = self.transfer((own, shared.limiter), wanted, copy).await;
+        batch.failed = failures.into_inner();
+        for rows in left.chunks(FetchRowsRequest::MAX) {
+            let mut open = Vec::new();
+            for row in rows {
+                if self.is_outdated(&batch.learning[&row.partition]) {
+                    batch.fail(row.partition, "the layout has changed");
                 }
+                open.push((row.key.clone(), row.partition));
             }
+            self.settle(batch, open).await;
         }
     }
 
-    /// Copies one request's worth of a holder's rows, and returns how many the reply covered.
-    async fn copy_some(
+    /// Returns the rows that the holder has not delivered, and whether it has stopped answering.
+    async fn copy_stretch(
         &self,
-        batch: &mut Batch<'_>,
-        holder: DiskId,
-        rows: &mut VecDeque<RowToCopy>,
-        open: &mut Vec<(RowKey, PartitionId)>,
-    ) -> usize {
-        let Some(source) = batch.sources.get(&holder) else {
-            return 0;
-        };
-        let at_once = batch.limiter.piece(FetchRowsRequest::MAX).min(rows.len());
-        batch
-            .limiter
-            .give_way(at_once as u64 * ROW_COST_BYTES)
-            .await;
-        let asked = rows.iter().take(at_once).filter_map(|row| {
-            let learning = batch.learning.get(&row.partition)?;
-            let to = *source.of.get(&row.partition)?;
-            Some((to, row.partition, learning.epoch, row.key.clone()))
-        });
-        let request = FetchRowsRequest {
-            rows: asked.collect(),
-        };
-        let count = request.rows.len();
-        let Ok((reply, mut bodies)) = self.ask(source.node, request).await else {
-            return 0;
-        };
-        let reached = reply.rows.len().min(count);
-        let mut taken = Vec::with_capacity(reached);
-        for (row, fetched) in rows.drain(..reached).zip(reply.rows) {
-            let whole = fetched.and_then(|fetched| {
-                let len = usize::try_from(fetched.body_len).ok()?;
-                let body = (len <= bodies.len()).then(|| bodies.split_to(len))?;
-                Some((fetched, body))
-            });
-            match whole.filter(|(fetched, _)| fetched.accepted == row.ballot) {
-                None => open.push((row.key, row.partition)),
-                Some((fetched, body)) => taken.push((row, fetched, body)),
+        batch: &Batch<'_>,
+        failed: &Failures,
+        (holder, node): Holder,
+        mut rows: Stretch<RowToCopy>,
+    ) -> (Stretch<RowToCopy>, bool) {
+        let mut left = Stretch::new();
+        let is_silent = loop {
+            rows.retain(|(_, row)| !failed.lock().contains_key(&row.partition));
+            if rows.is_empty() {
+                break false;
             }
-        }
-        self.store(batch, taken).await;
-        reached
+            let mut request = FetchRowsRequest { rows: Vec::new() };
+            for (_, RowToCopy { key, partition, .. }) in &rows {
+                let Some(to) = batch.sources[&holder].of.get(partition) else {
+                    left.append(&mut rows);
+                    return (left, false);
+                };
+                let epoch = batch.learning[partition].epoch;
+                request.rows.push((*to, *partition, epoch, key.clone()));
+            }
+            let (reply, mut bodies) = match self.ask_with_retries(node, request).await {
+                Ok((reply, bodies)) if !reply.rows.is_empty() => (reply, bodies),
+                other => break other.is_err_and(|error| is_silence(&error)),
+            };
+            let (reached, mut taken) = (reply.rows.len().min(rows.len()), Vec::new());
+            for ((index, row), fetched) in rows.drain(..reached).zip(reply.rows) {
+                let whole = fetched.and_then(|fetched| {
+                    let len = usize::try_from(fetched.body_len).ok()?;
+                    let body = (len <= bodies.len()).then(|| bodies.split_to(len))?;
+                    Some((fetched, body))
+                });
+                match whole.filter(|(fetched, _)| fetched.accepted == row.ballot) {
+                    None => left.push_back((index, row)),
+                    Some((fetched, body)) => taken.push((row, fetched, body)),
+                }
+            }
+            while !taken.is_empty() {
+                let count = batch.limiter.piece(FetchRowsRequest::MAX).min(taken.len());
+                let piece = taken.drain(..count).collect();
+                self.store(batch, failed, piece).await;
+            }
+        };
+        left.append(&mut rows);
+        (left, is_silent)
     }
 
     /// Stores copies concurrently, so that they share fsyncs.
-    async fn store(&self, batch: &mut Batch<'_>, rows: Vec<(RowToCopy, FetchedRow, Payload)>) {
-        let copying = &*batch;
-        let stored = stream::iter(rows)
-            .map(|(row, fetched, body)| async move {
-                let bytes = fetched.state.len() + body.len();
-                let stored = match copying.learning.get(&row.partition) {
-                    Some(learning) => {
-                        copying
-                            .disk
-                            .copy_row(learning, row.key, fetched, body)
-                            .await
-                    }
-                    None => Ok(()),
-                };
-                (row.partition, bytes, stored)
-            })
-            .buffer_unordered(STORED_AT_ONCE)
-            .collect::<Vec<_>>()
-            .await;
-        let mut spent = 0;
-        for (partition, bytes, stored) in stored {
+    async fn store(
+        &self,
+        batch: &Batch<'_>,
+        failed: &Failures,
+        rows: Vec<(RowToCopy, FetchedRow, Payload)>,
+    ) {
+        let cost = rows.len() as u64 * ROW_COST_BYTES;
+        batch.limiter.give_way(cost).await;
+        let (mut sizes, mut copies, mut spent) = (Vec::new(), Vec::new(), 0);
+        for (row, fetched, body) in rows {
+            let learning = &batch.learning[&row.partition];
+            sizes.push((row.partition, fetched.state.len() + body.len()));
+            copies.push(batch.disk.copy_row(learning, row.key, fetched, body));
+        }
+        for (stored, (partition, bytes)) in join_all(copies).await.into_iter().zip(sizes) {
             match stored {
-                Err(error) => batch.fail(partition, error.to_string()),
+                Err(error) => drop(failed.lock().insert(partition, error.to_string())),
                 Ok(()) => {
                     spent += bytes;
                     let mut totals = self.totals.lock();
@@ -246,6 +253,9 @@ impl Joiner {
                 let held = disk.generation_of(row.bucket);
                 let bucket = BucketRef::of_row(row.bucket, held, partition);
                 let mended = self.coordinator.repair_row(bucket, &row).await;
+                if mended.is_ok() {
+                    self.note_step(disk.id());
+                }
                 (partition, mended)
             })
             .buffer_unordered(SETTLED_AT_ONCE)
@@ -266,7 +276,7 @@ fn consider(
     batch: &mut Batch<'_>,
     cursors: &mut BTreeMap<DiskId, Cursor>,
     order: &Order,
-    wanted: &mut Vec<RowToCopy>,
+    wanted: &mut Window<RowToCopy>,
     open: &mut Vec<(RowKey, PartitionId)>,
 ) {
     let mut shown: BTreeMap<DiskId, Ballot> = BTreeMap::new();
@@ -303,16 +313,17 @@ fn consider(
         RowVerdict::Open => open.push((key, partition)),
         RowVerdict::Chosen(ballot) => match batch.disk.holds_row(&key, ballot) {
             Ok(true) => {}
-            Ok(false) => wanted.push(RowToCopy {
-                key,
-                partition,
-                ballot,
-                holders: answers
-                    .into_iter()
-                    .filter(|(_, held)| *held == ballot)
-                    .map(|(disk, _)| disk)
-                    .collect(),
-            }),
+            Ok(false) => {
+                let holders = answers.iter().filter(|(_, held)| *held == ballot);
+                let holders: Vec<_> = holders.map(|(disk, _)| *disk).collect();
+                let key_bytes = key.key.as_bytes().len();
+                let row = RowToCopy {
+                    key,
+                    partition,
+                    ballot,
+                };
+                wanted.push(row, key_bytes, batch.holders(&holders));
+            }
             Err(error) => batch.fail(partition, error.to_string()),
         },
     }

@@ -5,6 +5,7 @@
 mod chunks;
 mod full;
 mod left;
+mod log_order;
 mod memberships;
 mod pools;
 mod recovered;
@@ -111,6 +112,7 @@ impl Cluster {
             repair: RateLimiter::new(u64::MAX),
             balance: RateLimiter::new(u64::MAX),
             totals: Arc::default(),
+            fruitless_passes: Mutex::default(),
             layouts: self.layouts.subscribe(),
         }
     }

@@ -1,22 +1,26 @@
 //! Fills a new member's slot in a pool's partition. It takes its piece of every chunk that any member lists, referenced or not: a
 //! writer may still refer to it in a later Accept.
 
-use super::plan::has_heard_enough;
+use super::plan::{Step, has_heard_enough};
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
+use crate::repair::join::window::{Stretch, Wanted, Window};
 use crate::replica::Learning;
-use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::future::{FutureExt as _, join_all};
+use parking_lot::Mutex;
+use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::piece::{PieceId, chunk_of};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::message::{FindPiecesReply, LeafSet, ScanChunksRequest};
+use ringfort_wire::message::{FindPiecesReply, LeafSet, RecordName, ScanChunksRequest};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// Pieces listed in one answer. A join holds up to two answers of each member.
 const PAGE: u16 = if cfg!(test) { 3 } else { 500 };
+/// About what the description of one chunk takes in memory.
+const INVENTORY_BYTES: usize = 3 << 10;
 
 /// One member's pieces, in the order of their ids.
 struct Listing {
@@ -35,12 +39,82 @@ enum ListingState {
     Ended,
 }
 
+/// Partitions whose moves must not end yet, each with its first error.
+type Failures = Mutex<BTreeMap<PartitionId, String>>;
+
+/// A chunk of which this disk lacks a piece.
+struct ChunkToTake<'p> {
+    partition: &'p PoolPartition<'p>,
+    learning: &'p Learning,
+    listed: Inventory<'p>,
+    /// The source that sets its place in the order. The others were written at the same time, so their logs have a similar order.
+    leading: ChunkId,
+}
+
+impl Wanted for ChunkToTake<'_> {
+    const AT_ONCE: usize = 2 * REBUILT_AT_ONCE;
+
+    fn name(&self) -> RecordName {
+        RecordName::Chunk(self.leading)
+    }
+}
+
+fn note(failed: &Failures, partition: PartitionId, outcome: Result<(), String>) {
+    if let Err(why) = outcome {
+        failed.lock().entry(partition).or_insert(why);
+    }
+}
+
 impl Rebuilder<'_> {
-    /// # Errors
-    /// Why the move must not end yet. Whatever can be rebuilt is rebuilt even so.
-    pub(crate) async fn join(&self, layout: &Layout, learning: &Learning) -> Result<(), String> {
-        let partition =
-            PoolPartition::of(layout, learning.partition).ok_or("it belongs to no pool")?;
+    /// Returns the partitions whose moves must not end yet, and why. Whatever can be rebuilt is rebuilt even so.
+    pub(crate) async fn join(
+        &self,
+        layout: &Layout,
+        learning: &BTreeMap<PartitionId, Learning>,
+    ) -> BTreeMap<PartitionId, String> {
+        let (failed, mut partitions) = (Failures::default(), Vec::new());
+        for (id, one) in learning {
+            match PoolPartition::of(layout, *id) {
+                Some(partition) => partitions.push((partition, one)),
+                None => note(&failed, *id, Err("it belongs to no pool".to_owned())),
+            }
+        }
+        let mut window = Window::new();
+        for (partition, one) in &partitions {
+            let listed = self.list_into(&mut window, partition, one, &failed).await;
+            note(&failed, partition.id, listed);
+        }
+        self.take_window(&mut window, &failed).await;
+        failed.into_inner()
+    }
+
+    async fn take_window<'p>(&self, window: &mut Window<ChunkToTake<'p>>, failed: &Failures) {
+        let copy = |_, chunks: Stretch<ChunkToTake<'p>>| {
+            let taking = async move {
+                for (_, one) in chunks {
+                    let taken = match self.joiner.is_outdated(one.learning) {
+                        true => Err("the layout has changed".to_owned()),
+                        false => self.take(one.partition, one.learning.own, one.listed).await,
+                    };
+                    note(failed, one.partition.id, taken);
+                }
+                // `take` has already tried the other sources.
+                (Stretch::new(), false)
+            };
+            taking.boxed()
+        };
+        let own = (self.disk.id(), self.limiter);
+        self.joiner.transfer(own, window, copy).await;
+    }
+
+    /// Adds a partition's chunks to the window, and copies the window whenever it is full.
+    async fn list_into<'p>(
+        &self,
+        window: &mut Window<ChunkToTake<'p>>,
+        partition: &'p PoolPartition<'p>,
+        learning: &'p Learning,
+        failed: &Failures,
+    ) -> Result<(), String> {
         let listing = |member| Listing {
             member,
             pieces: Vec::new(),
@@ -52,7 +126,7 @@ impl Rebuilder<'_> {
             join_all(
                 listings
                     .iter_mut()
-                    .map(|it| self.list_more(&partition, it, reached)),
+                    .map(|it| self.list_more(partition, it, reached)),
             )
             .await;
             let listed = members_in(&listings, |it| {
@@ -67,18 +141,31 @@ impl Rebuilder<'_> {
                     "too few of its members listed their fragments".to_owned()
                 ));
             }
-            let mut chunks = take_listed(&partition, &mut listings);
-            chunks.sort_by_cached_key(|it| it.survey.redundancy());
-            let mut taken = Vec::new();
-            for chunk in chunks {
-                taken.push(self.take(&partition, learning.own, chunk));
+            for listed in take_listed(partition, &mut listings) {
+                self.joiner.note_step(self.disk.id());
+                let (member, leading) = match listed.survey.next_step(learning.own) {
+                    Step::Done => continue,
+                    Step::Make { .. } if !self.disk.has_room_for_copies() => {
+                        return Err(RebuildError::NoRoom.to_string());
+                    }
+                    Step::Make { mut from, .. } => {
+                        from.sort_by_key(|(member, _)| member.disk);
+                        (from[0].0, listed.described[&from[0].1].0.id)
+                    }
+                    Step::Wait | Step::Skip => (learning.own, ChunkId::default()),
+                };
+                let node = partition.layout.node_of(member.disk);
+                let holder = (member.disk, node.ok_or("a member has no node")?.id);
+                let chunk = ChunkToTake {
+                    partition,
+                    learning,
+                    listed,
+                    leading,
+                };
+                window.push(chunk, INVENTORY_BYTES, vec![holder]);
             }
-            let mut taken = stream::iter(taken).buffer_unordered(REBUILT_AT_ONCE);
-            while let Some(one) = taken.next().await {
-                outcome = outcome.and(one);
-            }
-            if outcome.is_err() && !self.disk.has_room_for_copies() {
-                break;
+            if window.is_full() {
+                self.take_window(window, failed).await;
             }
         }
         outcome

@@ -120,7 +120,7 @@ enum FetchError {
 pub(crate) struct Rebuilder<'a> {
     pub(super) joiner: &'a Joiner,
     pub(super) disk: &'a DiskReplica,
-    limiter: &'a RateLimiter,
+    pub(super) limiter: &'a RateLimiter,
     /// Until when each silent disk is skipped. Otherwise every chunk would wait for it.
     skipped: Mutex<BTreeMap<DiskId, Instant>>,
 }

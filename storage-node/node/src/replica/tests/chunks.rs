@@ -72,7 +72,11 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
 /// On a disk that is busy it takes long to say what chunks are. Whoever asks gets what there is time for, and goes on there.
 #[tokio::test]
 async fn a_slow_disk_names_its_chunks_in_small_pieces() {
-    let rig = Rig::new().await;
+    let rig = Rig::with(EngineOptions {
+        scan_time: std::time::Duration::ZERO,
+        ..options()
+    })
+    .await;
     for id in 1..=5 {
         let data = Payload::from_static(b"body");
         let request = StoreChunkRequest {
@@ -104,9 +108,7 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
             after,
             limit: 1_000,
         };
-        let scanned = rig
-            .replica
-            .scan_chunks_within(request, std::time::Duration::ZERO);
+        let scanned = rig.replica.scan_chunks(request);
         let reply = scanned.await.unwrap();
         named.extend(reply.chunks.iter().map(|(chunk, _)| chunk.id.0[0]));
         pieces += 1;

@@ -121,3 +121,28 @@ async fn the_remains_of_a_failed_write_do_not_count_as_missing() {
     run_queue().await;
     assert!(disk.engine().has_chunk(pieces[2].0.id).unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fragments_are_rebuilt_in_the_order_of_their_sources_logs() {
+    let coded = CodedCluster::new().await;
+    let mut chunks: Vec<_> = coded.chunks().take(20).collect();
+    chunks.reverse();
+    for pieces in &chunks {
+        tokio::join!(coded.store(0, &pieces[0]), coded.store(1, &pieces[1]));
+    }
+    let (cluster, mut layout) = (&coded.cluster, (*coded.layout).clone());
+    layout.version = 3;
+    layout.rows[CODED.0 as usize] = Row {
+        epoch: Epoch(3),
+        members: moving_from(&FIRST, &[(0, 2), (1, 2), (3, 3)]),
+    };
+    let layout = Arc::new(layout);
+    cluster.take_in_all(&layout).await;
+    let (joiner, requests) = cluster.scripted(|_, _| None);
+    joiner.join(cluster.disk(3), &layout).await;
+    assert_eq!(joiner.totals.lock().pools.fragments, 20);
+    for disk in [0_u16, 1] {
+        let log: Vec<_> = chunks.iter().map(|it| it[usize::from(disk)].0.id).collect();
+        log_order::assert_follows(&log_order::fetched_chunks(&requests, disk), &log);
+    }
+}

@@ -1,0 +1,56 @@
+//! Bounds a scan by time. A cold index costs a seek for every few entries, so no number of entries is both efficient and safe.
+
+use crate::Engine;
+use crate::disk::Disk;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// About two pages of the index.
+const COLD_ENTRIES: usize = 16;
+/// A batch that took this long has waited for the disk.
+const COLD_AFTER: Duration = Duration::from_millis(8);
+
+/// The time that one answer may spend on a disk.
+#[derive(Debug)]
+pub struct TimeSlice {
+    disk: Arc<dyn Disk>,
+    ends: Instant,
+    /// When the last batch began, and its size.
+    batch: Option<(Instant, usize)>,
+}
+
+fn now(disk: &dyn Disk) -> Instant {
+    Instant::now() + disk.simulated_time()
+}
+
+impl Engine {
+    /// A slice that begins now.
+    #[must_use]
+    pub fn time_slice(&self) -> TimeSlice {
+        let store = &self.inner.store;
+        TimeSlice {
+            disk: Arc::clone(&store.disk),
+            ends: now(&*store.disk) + store.options.scan_time,
+            batch: None,
+        }
+    }
+}
+
+impl TimeSlice {
+    /// Whether to answer now. Ask only after some progress, or a slow disk would never make any.
+    #[must_use]
+    pub fn is_over(&self) -> bool {
+        now(&*self.disk) >= self.ends
+    }
+
+    /// How many entries to read next. A batch cannot be interrupted, so batches grow only while they are quick.
+    pub fn next_batch(&mut self) -> usize {
+        let now = now(&*self.disk);
+        let most = if self.disk.is_rotational() { 64 } else { 256 };
+        let quick = self.batch.filter(|(began, _)| now - *began < COLD_AFTER);
+        let len = quick.map_or(COLD_ENTRIES, |(_, len)| (4 * len).min(most));
+        self.batch = Some((now, len));
+        len
+    }
+}

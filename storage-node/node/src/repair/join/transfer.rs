@@ -1,0 +1,76 @@
+//! Copies a window from all of its holders at once, each in the order of its log.
+
+use super::window::{Holder, Stretch, Wanted, Window};
+use super::{Joiner, LISTING_COST_BYTES, PIECE};
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use ringfort_jobs::RateLimiter;
+use ringfort_ring::id::DiskId;
+use ringfort_wire::message::LocateRequest;
+use tokio::sync::Semaphore;
+
+/// Stretches that one holder works on, so that its disk reads on while this one writes.
+const PER_HOLDER: usize = 4;
+
+impl Joiner {
+    /// Empties the window of disk `own`, and returns what no holder has delivered. `copy` returns what is left of a stretch, and
+    /// whether its holder has stopped answering.
+    pub(in crate::repair) async fn transfer<'a, T: Wanted>(
+        &self,
+        (own, limiter): (DiskId, &RateLimiter),
+        window: &mut Window<T>,
+        copy: impl Fn(Holder, Stretch<T>) -> BoxFuture<'a, (Stretch<T>, bool)>,
+    ) -> Vec<T> {
+        let mut window = std::mem::replace(window, Window::new());
+        let mut located = Vec::new();
+        for holder in window.next_round() {
+            located.push(self.locate((own, limiter), &window, holder));
+        }
+        let positions = join_all(located).await;
+        window.sort(positions);
+        let (window, turns) = (Mutex::new(window), Semaphore::new(T::AT_ONCE));
+        loop {
+            let holders = window.lock().next_round();
+            if holders.is_empty() {
+                return window.into_inner().into_rest();
+            }
+            let (window, turns, copy, mut workers) = (&window, &turns, &copy, Vec::new());
+            for holder in holders.repeat(PER_HOLDER) {
+                workers.push(async move {
+                    while let Ok(_turn) = turns.acquire().await {
+                        let stretch = window.lock().take(holder);
+                        let Some(stretch) = stretch else { break };
+                        let (left, is_silent) = copy(holder, stretch).await;
+                        window.lock().give_back(holder, left, is_silent);
+                    }
+                });
+            }
+            join_all(workers).await;
+        }
+    }
+
+    /// The positions of a holder's items, as far as it tells them. Without them the copy is only slower.
+    async fn locate<T: Wanted>(
+        &self,
+        (own, limiter): (DiskId, &RateLimiter),
+        window: &Window<T>,
+        (disk, node): Holder,
+    ) -> Vec<u64> {
+        let level = self.layouts.borrow().as_ref().map(|layout| layout.level);
+        let mut positions = Vec::new();
+        loop {
+            let records = window.names((disk, node), positions.len(), usize::from(PIECE));
+            if records.is_empty() || level < Some(LocateRequest::LEVEL) {
+                return positions;
+            }
+            if !positions.is_empty() {
+                self.note_step(own);
+                limiter.give_way(LISTING_COST_BYTES).await;
+            }
+            match self.ask(node, LocateRequest { disk, records }).await {
+                Ok((reply, _)) if !reply.positions.is_empty() => positions.extend(reply.positions),
+                _ => return positions,
+            }
+        }
+    }
+}

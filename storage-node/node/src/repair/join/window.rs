@@ -1,0 +1,121 @@
+//! Decides which holder delivers which of the rows or chunks that a new member wants, and in what order. Pure.
+//!
+//! Each holder goes through its own log, and skips what another has taken. Holders of the same items start at different places, so
+//! each reads whole stretches, and a faster one does more.
+
+use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_wire::message::RecordName;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The memory for one disk's window: about 250,000 rows. The larger its share of a log, the shorter the gaps between reads.
+pub(super) const WINDOW_BYTES: usize = if cfg!(test) { 256 << 10 } else { 64 << 20 };
+
+/// A disk to copy from.
+pub(in crate::repair) type Holder = (DiskId, NodeId);
+/// Items in the order of a holder's log, each with its index in the window.
+pub(in crate::repair) type Stretch<T> = VecDeque<(usize, T)>;
+
+/// Something to copy.
+pub(in crate::repair) trait Wanted {
+    /// How many a holder is given at a time.
+    const STRETCH: usize = 1;
+    /// How many stretches are copied at the same time, from all holders.
+    const AT_ONCE: usize = 8;
+
+    fn name(&self) -> RecordName;
+}
+
+pub(in crate::repair) struct Window<T> {
+    /// `None` once taken.
+    items: Vec<Option<T>>,
+    queues: BTreeMap<Holder, Queue>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Queue {
+    ahead: VecDeque<usize>,
+    /// Items that another holder had taken. It may give them back.
+    skipped: Vec<usize>,
+}
+
+impl<T: Wanted> Window<T> {
+    pub(in crate::repair) fn new() -> Self {
+        Self {
+            items: Vec::new(),
+            queues: BTreeMap::new(),
+            bytes: 0,
+        }
+    }
+
+    pub(in crate::repair) fn push(&mut self, item: T, heap_bytes: usize, holders: Vec<Holder>) {
+        self.bytes += size_of::<T>() + heap_bytes + 24 * holders.len();
+        for holder in holders {
+            let queue = self.queues.entry(holder).or_default();
+            queue.ahead.push_back(self.items.len());
+        }
+        self.items.push(Some(item));
+    }
+
+    pub(in crate::repair) fn is_full(&self) -> bool {
+        self.bytes >= WINDOW_BYTES
+    }
+
+    /// Begins a round, and returns the holders that have anything left to try.
+    pub(super) fn next_round(&mut self) -> Vec<Holder> {
+        self.queues.retain(|_, queue| {
+            queue.ahead.extend(queue.skipped.drain(..));
+            queue.ahead.retain(|index| self.items[*index].is_some());
+            !queue.ahead.is_empty()
+        });
+        self.queues.keys().copied().collect()
+    }
+
+    /// The names of a holder's items, in their present order.
+    pub(super) fn names(&self, holder: Holder, skip: usize, limit: usize) -> Vec<RecordName> {
+        let indexes = self.queues[&holder].ahead.iter().skip(skip).take(limit);
+        let items = indexes.filter_map(|index| self.items[*index].as_ref());
+        items.map(T::name).collect()
+    }
+
+    /// Sorts each holder's items by their positions, which follow [`Self::names`] and may end early.
+    pub(super) fn sort(&mut self, positions: Vec<Vec<u64>>) {
+        let holders = self.queues.len();
+        for (rank, (queue, positions)) in self.queues.values_mut().zip(positions).enumerate() {
+            let positions = positions.into_iter().chain(std::iter::repeat(u64::MAX));
+            let mut sorted: Vec<_> = positions.zip(queue.ahead.drain(..)).collect();
+            sorted.sort_unstable();
+            queue.ahead.extend(sorted.iter().map(|(_, index)| *index));
+            queue.ahead.rotate_left(sorted.len() * rank / holders);
+        }
+    }
+
+    /// A holder's next stretch. No holder gets an item twice.
+    pub(super) fn take(&mut self, holder: Holder) -> Option<Stretch<T>> {
+        let (queue, mut stretch) = (self.queues.get_mut(&holder)?, Stretch::new());
+        while stretch.len() < T::STRETCH
+            && let Some(index) = queue.ahead.pop_front()
+        {
+            match self.items[index].take() {
+                Some(item) => stretch.push_back((index, item)),
+                None => queue.skipped.push(index),
+            }
+        }
+        (!stretch.is_empty()).then_some(stretch)
+    }
+
+    /// Leaves items to their other holders. A silent holder gets no more.
+    pub(super) fn give_back(&mut self, holder: Holder, items: Stretch<T>, is_silent: bool) {
+        for (index, item) in items {
+            self.items[index] = Some(item);
+        }
+        if is_silent {
+            self.queues.remove(&holder);
+        }
+    }
+
+    /// What no holder has delivered.
+    pub(super) fn into_rest(self) -> Vec<T> {
+        self.items.into_iter().flatten().collect()
+    }
+}
