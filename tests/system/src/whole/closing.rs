@@ -8,6 +8,7 @@ use super::exemption::Exemption;
 use super::extraction;
 use super::network::short;
 use super::promise::Promise;
+use super::restore::{self, Source};
 use super::run::Report;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::clients::cluster::Cluster as Clients;
@@ -97,13 +98,14 @@ impl<'a> Closing<'a> {
         }
     }
 
-    pub(super) async fn run(&mut self, report: &mut Report) -> Result<(), String> {
+    pub(super) async fn run(&mut self, source: Option<Source>, report: &mut Report) -> Result<(), String> {
         let buckets = self.buckets().await?.into_keys().collect();
         let mut inventory = Inventory::new(self.clients, buckets);
         inventory.remove_lifecycle_rules().await?;
         // A restart empties the caches, which could spare collection its searches.
         let is_damaged = report.faults.keys().any(|fault| fault.destroys());
-        if !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses()) {
+        let restarts = !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses());
+        if restarts {
             self.cluster.restart_with_clocks(0)?;
         }
         self.jump(FIRST_JUMP_MS);
@@ -112,6 +114,14 @@ impl<'a> Closing<'a> {
         sleep(garbage.every * 4 + garbage.delete_grace).await;
         let read = inventory.read_all().await;
         if let Ok(served) = &read {
+            if let Some(source) = source.filter(|_| restarts) {
+                self.cluster.world.trace.begin("restore");
+                let restored = restore::check(self.cluster, self.clients, source, &mut inventory, served);
+                let restored = Box::pin(restored).await.map_err(|it| it.to_string());
+                report.check(Promise::Restores, restored.clone());
+                restored?;
+                self.cluster.world.trace.begin("closing");
+            }
             let breaches = extraction::check(self.cluster, served, is_damaged).await;
             report.check_none(Promise::ExtractMatches, breaches);
         }

@@ -2,6 +2,7 @@
 //! operations into few seconds, and wait for only one ending.
 
 use super::feature::{self, Feature};
+use super::restore::Source;
 use super::settings::{Bias, SHORT_ORPHAN_AGE, Settings};
 use super::theme::Theme;
 use crate::random::{Random, mix};
@@ -56,6 +57,8 @@ pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
     if !is_slow && settings.theme != Theme::NarrowLinks {
         settings.limits.garbage.orphan_age = SHORT_ORPHAN_AGE;
     }
+    let restores = settings.theme == Theme::Recovery || !bias.is_narrowed() && random.chance(400);
+    settings.restore = restores.then(|| random.pick(&Source::ALL));
     settings.ending = if is_slow {
         Ending::Both
     } else if tests_health && !settings.features.is_empty() {

@@ -26,7 +26,7 @@
 //! - [`stores`]: the other stores, for tiers, replication and imports;
 //! - [`joins`]: who joins meanwhile;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
-//! - [`relocation`]: new addresses, and lost system disks;
+//! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
 //! - [`operator`]: what people do about it; `upgrade`: how they raise the feature level;
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
@@ -70,6 +70,7 @@ pub mod pieces;
 pub mod promise;
 pub mod relocation;
 pub mod rest;
+pub mod restore;
 mod rewrites;
 pub mod run;
 pub mod settings;

@@ -488,13 +488,23 @@ impl Machine {
 
     /// Stops the node, and starts it from an image.
     pub(super) fn restore(&mut self, image: MachineImage) -> Result<(), String> {
+        self.put_back(image.platter, &image.folder)?;
+        self.start()
+    }
+
+    /// The folder of its current life.
+    #[must_use]
+    pub fn folder(&self) -> PathBuf {
+        folder_of(&self.world, self.id, self.starts)
+    }
+
+    /// Stops the node, and replaces its disk and its folder.
+    pub(super) fn put_back(&mut self, platter: SimulatedDisk, folder: &Path) -> Result<(), String> {
         self.crash(true);
         self.starts += 1;
-        self.disk.platter = image.platter;
+        self.disk.platter = platter;
         self.disk.platter.set_capacity(Some(settings::DISK_BYTES));
-        copy_folder(&image.folder, &folder_of(&self.world, self.id, self.starts))
-            .map_err(in_words)?;
-        self.start()
+        copy_folder(folder, &self.folder()).map_err(in_words)
     }
 
     /// Keeps a copy of the disk for [`Machine::forget`].

@@ -46,6 +46,7 @@ promises! {
     HungDiskIsolated: "a hung disk costs only itself",
     OutageStaysPartial: "a partial outage stays partial",
     Recovers: "a recovery restores service, and keeps what is left",
+    Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged",
 
     // Health and administration
     ReportConsistent: "a report agrees with itself",

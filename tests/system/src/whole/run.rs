@@ -282,5 +282,5 @@ async fn close(
     if !settings.features.is_empty() {
         closing.quiet_gateways();
     }
-    closing.run(report).await
+    closing.run(settings.restore, report).await
 }

@@ -7,6 +7,7 @@ use super::health;
 use super::length::{Ending, draw_length};
 use super::limits::Limits;
 use super::mutation::Mutation;
+use super::restore::Source;
 use super::theme::Theme;
 use super::upgrade::draw_levels;
 use super::workload::{draw_beside, draw_mix};
@@ -159,6 +160,8 @@ pub struct Settings {
     pub operations: u32,
     /// What follows the checks.
     pub ending: Ending,
+    /// What the cluster is restored from during the closing.
+    pub restore: Option<Source>,
     /// How long clients work. If operations are left then, they go on for up to as long again.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
@@ -204,6 +207,7 @@ impl Settings {
             reserve_bytes: 256 << 10,
             operations: 0,
             ending: Ending::Both,
+            restore: None,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,

@@ -22,6 +22,7 @@ mod rebuilds;
 mod relocation;
 mod replication;
 mod requests;
+mod restores;
 mod rewrites;
 mod serving;
 mod simulation;

@@ -1,0 +1,292 @@
+//! All machines come back from copies, or from their data disks alone, and an operator follows the guide.
+
+use super::cluster::Cluster;
+use super::node::copy_folder;
+use super::rest::await_rest;
+use super::settings::DISK_BYTES;
+use crate::clients::body;
+use crate::clients::client::{Client, Request, create_bucket};
+use crate::clients::cluster::Cluster as Clients;
+use crate::clients::inventory::{Bodies, Inventory};
+use crate::random::{Random, mix};
+use bytes::Bytes;
+use http::Method;
+use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
+use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::recover::{Recoverer, RecoveryOptions};
+use ringfort_control::{disk_layout, keyring, restored};
+use ringfort_engine::disk::Disk as _;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::restore::{CopyKind, DiskCopy};
+use ringfort_ring::change::LayoutChange;
+use ringfort_ring::restore::LEVEL;
+use std::error::Error;
+use std::io::IoSlice;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+/// The outcome of an operator's step.
+pub type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+const KEYS: usize = 12;
+
+/// A copy of one machine.
+pub struct Backup {
+    machine: usize,
+    platter: SimulatedDisk,
+    folder: TempDir,
+    kind: CopyKind,
+}
+
+impl Backup {
+    /// A snapshot of the virtual machine.
+    pub fn snapshot(cluster: &Cluster, machine: usize) -> Outcome<Self> {
+        let (it, folder) = (cluster.machines[machine].lock(), tempfile::tempdir_in(&cluster.world.folder)?);
+        copy_folder(&it.folder(), folder.path())?;
+        Ok(Self { machine, platter: it.disk.platter.copy_of_synced(), folder, kind: CopyKind::Atomic })
+    }
+
+    /// Lists the files of a pinned disk, and reads one after another while it runs.
+    async fn of_files(cluster: &Cluster, machine: usize) -> Outcome<Self> {
+        let (from, to) = (cluster.machines[machine].lock().disk.platter.clone(), SimulatedDisk::new(1));
+        let names = from.list()?;
+        for name in &names {
+            sleep(Duration::from_secs(1) / u32::try_from(names.len())?).await;
+            if let Some(bytes) = from.bytes(name) {
+                let file = to.create(name, 0)?;
+                file.write_all_at(0, &[IoSlice::new(&bytes)])?;
+                file.sync()?;
+            }
+        }
+        to.sync_directory()?;
+        Ok(Self { platter: to, kind: CopyKind::Pinned, ..Self::snapshot(cluster, machine)? })
+    }
+
+    /// Only the data disk, and what the guide says to keep: the authority and the keys.
+    pub fn without_system_disk(self, cluster: &Cluster) -> Outcome<Self> {
+        let (from, folder) = (self.folder.path(), tempfile::tempdir_in(&cluster.world.folder)?);
+        copy_folder(&from.join("disk"), &folder.path().join("disk"))?;
+        cluster.world.authority.save(folder.path())?;
+        if from.join(keyring::FILE_NAME).exists() {
+            std::fs::copy(from.join(keyring::FILE_NAME), folder.path().join(keyring::FILE_NAME))?;
+        }
+        let layout = disk_layout::read(&from.join("disk"))?.ok_or("a disk has no layout")?;
+        LayoutStore::open(folder.path(), cluster.world.cluster)?.adopt(layout)?;
+        Ok(Self { folder, ..self })
+    }
+
+    /// Stops the machine, puts the copy back, and does what `cluster restore` does.
+    pub fn put_back(&self, cluster: &Cluster) -> Outcome {
+        let mut machine = cluster.machines[self.machine].lock();
+        machine.put_back(self.platter.copy_of_synced(), self.folder.path())?;
+        let folder = machine.folder();
+        let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
+        let layout = layout.ok_or("a copy has no layout")?;
+        let copy = DiskCopy::check(Arc::new(machine.disk.platter.clone()), self.kind)?;
+        if let Some(pinned) = copy.pinned_layout() {
+ disk_layout::write(&folder.join("disk"), pinned)?;
+}
+        disk_layout::mark_restored(&folder.join("disk"), copy.ids().0, &layout)?;
+        copy.restore(&layout)?;
+        machine.moved_from = None;
+        Ok(restored::mark(&folder)?)
+    }
+}
+
+/// `unsafe-recover --restored --raise-level`.
+#[must_use]
+pub fn options() -> RecoveryOptions {
+    RecoveryOptions { is_restore: true, raises_level: true, ..RecoveryOptions::default() }
+}
+
+/// Who carries out that command on a machine.
+pub fn recoverer(cluster: &Cluster, machine: usize) -> Outcome<Arc<Recoverer>> {
+    let machine = cluster.machines[machine].lock();
+    Ok(Arc::clone(&machine.running.as_ref().ok_or("a node does not run")?.recoverer))
+}
+
+/// Puts all copies back, and restarts their machines and the gateways, perhaps on new addresses.
+pub async fn start_from(cluster: &Cluster, backups: &[Backup], moves: bool) -> Outcome {
+    backups.iter().try_for_each(|it| it.put_back(cluster))?;
+    if moves {
+        cluster.renumber();
+    }
+    for backup in backups {
+        cluster.machines[backup.machine].lock().start()?;
+    }
+    for gateway in &cluster.gateways.0 {
+        let mut gateway = gateway.lock();
+        gateway.crash();
+        gateway.start();
+    }
+    sleep(Duration::from_secs(1)).await;
+    Ok(())
+}
+
+/// Waits until the catalog serves, and raises the generations as a node's process does.
+pub async fn await_service(cluster: &Cluster) -> Outcome {
+    let gateway = cluster.gateways.running(0).ok_or("no gateway runs")?;
+    insist(async || Ok(gateway.catalog().raise_generations(true).await.map(drop)?)).await
+}
+
+async fn insist(mut step: impl AsyncFnMut() -> Outcome) -> Outcome {
+    for _ in 0..40 {
+        if step().await.is_ok() {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+    step().await
+}
+
+/// What the cluster comes back from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A snapshot of each machine, one after another.
+    Snapshots,
+    /// Copies of the files of running machines, under a pin.
+    PinnedFiles,
+    /// The data disks, after a power cut.
+    DataDisks,
+}
+
+impl Source {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Snapshots, Self::PinnedFiles, Self::DataDisks];
+}
+
+/// A client that remembers all values that its keys may return to.
+struct Writer {
+    client: Client,
+    random: Random,
+    values: [Vec<Option<Bytes>>; KEYS],
+}
+
+impl Writer {
+    async fn change(&mut self, key: usize) -> Outcome {
+        let id = body::id(&self.random.bits().to_string(), self.random.pick(&[100, 1_500, 9_000]));
+        let value = body::of(&id).filter(|_| self.random.chance(800));
+        let method = if value.is_some() { Method::PUT } else { Method::DELETE };
+        let (path, body) = (format!("/restored/{key}"), value.clone().unwrap_or_default());
+        self.values[key].push(value);
+        self.client.insist(Request { body, ..Request::new(method, &path) }).await?;
+        Ok(())
+    }
+
+    /// Changes half of the keys, again and again.
+    async fn churn(&mut self) -> Outcome<Vec<Backup>> {
+        loop {
+            let key = self.random.index(KEYS / 2);
+            self.change(key).await?;
+            sleep(Duration::from_millis(150)).await;
+        }
+    }
+
+    /// Only a key that changed between the copies may lack its chunks.
+    async fn check(&mut self) -> Outcome {
+        for (key, values) in self.values.iter().enumerate() {
+            let path = format!("/restored/{key}");
+            let found = match self.client.demand(0, Request::new(Method::GET, &path)).await {
+                Ok(answer) => Some(answer.body),
+                Err(why) if why.contains("NoSuchKey") => None,
+                Err(_) if values.len() > 1 => continue,
+                Err(why) => return Err(why.into()),
+            };
+            if !values.contains(&found) {
+                return Err(format!("{path} is back as {:?}", found.map(|it| body::id_of(&it))).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Copies the cluster while a client writes and partitions move, and restores it amid power cuts. `served` must be back then.
+pub async fn check(cluster: &Cluster, clients: &Clients, source: Source, inventory: &mut Inventory, served: &Bodies) -> Outcome {
+    let mut random = Random::new(mix(cluster.world.seed ^ 0x7265_7374));
+    let mut writer = Writer {
+        client: Client::new(clients, Duration::from_secs(30)),
+        random: Random::new(random.bits()),
+        values: Default::default(),
+    };
+    create_bucket(clients, "restored").await?;
+    // One copy lacks these writes.
+    let count = cluster.machines.len();
+    cluster.machines[random.index(count)].lock().crash(true);
+    for key in 0..KEYS {
+        writer.change(key).await?;
+    }
+    cluster.start_nodes()?;
+    let backups = back_up(cluster, source, &mut writer, &mut random).await?;
+    start_from(cluster, &backups, random.chance(500)).await?;
+    let wanted = options();
+    for _ in 0..random.below(3) {
+        let (machine, cut_after) = (random.index(count), random.pick(&[10, 20, 30, 200, 600, 1_200]));
+        let recoverer = recoverer(cluster, machine)?;
+        let cut_after = Duration::from_millis(random.between(0, cut_after));
+        drop(tokio::join!(tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)), sleep(cut_after)));
+        cluster.machines[machine].lock().crash(true);
+        cluster.start_nodes()?;
+    }
+    let recoverer = recoverer(cluster, random.index(count))?;
+    insist(async || Ok(recoverer.carry_out(&wanted).await.map(drop)?)).await?;
+    await_service(cluster).await?;
+    insist(async || Ok(super::rest::look(cluster, false).await?)).await?;
+    writer.check().await?;
+    Inventory::new(clients, vec!["restored".to_owned()]).delete_objects().await?;
+    let back = inventory.read_all().await?;
+    let mut names = served.keys().chain(back.keys());
+    match names.find(|name| served.get(name) != back.get(name)) {
+        Some(name) => Err(format!("{name:?} differs after a restore from {source:?}").into()),
+        None => Ok(await_rest(cluster, true).await?),
+    }
+}
+
+async fn back_up(cluster: &Cluster, source: Source, writer: &mut Writer, random: &mut Random) -> Outcome<Vec<Backup>> {
+    let (layout, admin) = (cluster.layout().ok_or("there is no layout")?, cluster.admin(0));
+    let is_pinned = source == Source::PinnedFiles && layout.level >= LEVEL;
+    let no_problems = |problems: Vec<String>| -> Outcome { problems.first().map_or(Ok(()), |it| Err(it.as_str().into())) };
+    if is_pinned {
+        let pin = || admin.call(PostBackupPin { body: PinRequest { for_s: 3_600 } });
+        insist(async || no_problems(pin().await?.problems)).await?;
+    }
+    let mut left = Vec::from_iter(0..cluster.machines.len());
+    let mut order = Vec::new();
+    while !left.is_empty() {
+        order.push(left.remove(random.index(left.len())));
+    }
+    let (disk, bytes) = (layout.disks[random.index(layout.disks.len())].id, DISK_BYTES / 8);
+    let copying = async {
+        let mut backups = Vec::new();
+        for machine in order {
+            backups.push(match is_pinned {
+                true => Backup::of_files(cluster, machine).await?,
+                false => Backup::snapshot(cluster, machine)?,
+            });
+            if backups.len() == 1 {
+                // It is refused if the disk is out, or a code needs it.
+                drop(cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await);
+            }
+            sleep(Duration::from_millis(random.between(0, 1_500))).await;
+        }
+        Ok(backups)
+    };
+    let backups = tokio::select! {
+        biased;
+        copied = copying => copied,
+        failed = writer.churn() => failed,
+    }?;
+    if is_pinned {
+        no_problems(admin.call(DeleteBackupPin {}).await?.problems)?;
+        writer.values.iter_mut().for_each(|it| it.truncate(1));
+    } else if source == Source::DataDisks {
+        for key in 0..KEYS / 2 {
+            writer.values[key].clear();
+            writer.change(key).await?;
+        }
+        let disks = (0..backups.len()).map(|it| Backup::snapshot(cluster, it)?.without_system_disk(cluster));
+        return disks.collect();
+    }
+    Ok(backups)
+}

@@ -1,0 +1,269 @@
+//! The rules of a restore, each on copies that are made to need it.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use crate::extract::fill;
+use http::Method;
+use ringfort_catalog::{Catalog, NewKey, Role};
+use ringfort_control::recover::RecoveryOptions;
+use ringfort_control::disk_layout;
+use ringfort_engine::{Engine, Mutation};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::change::LayoutChange;
+use ringfort_ring::id::{Generation, NodeId, PartitionId};
+use ringfort_ring::level::Level;
+use ringfort_tests::clients::copier::Copier;
+use ringfort_tests::clients::inventory::{Bodies, Inventory};
+use ringfort_tests::whole::calm::{on_cluster, on_cluster_with};
+use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::rest::await_rest;
+use ringfort_tests::whole::restore::{self, Backup, Source, await_service, options, recoverer, start_from};
+use ringfort_tests::whole::settings::Settings;
+use ringfort_types::id::BucketId;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::sleep;
+
+fn of(nodes: u8, code: &str) -> Settings {
+    Settings { nodes, gateways: 1, code: code.parse().ok(), ..Settings::calm() }
+}
+
+async fn served(cluster: &Cluster) -> Bodies {
+ crate::extract::served(&Copier { clients: cluster.clients(3), gateway: 0 }).await
+}
+
+fn snapshots(cluster: &Cluster, machines: impl IntoIterator<Item = usize>) -> Vec<Backup> {
+    machines.into_iter().map(|it| Backup::snapshot(cluster, it).unwrap()).collect()
+}
+
+fn engine(cluster: &Cluster, machine: usize) -> Engine {
+    cluster.machines[machine].lock().running.as_ref().unwrap().node.engines().remove(0)
+}
+
+fn catalog(cluster: &Cluster) -> Catalog {
+    cluster.gateways.running(0).unwrap().catalog().clone()
+}
+
+async fn recover(cluster: &Cluster, wanted: RecoveryOptions) -> Result<(), String> {
+    recoverer(cluster, 0).unwrap().carry_out(&wanted).await.map(drop)
+}
+
+/// Returns before any sweep or handover could help.
+async fn restore_from(cluster: &Cluster, backups: &[Backup]) {
+    start_from(cluster, backups, false).await.unwrap();
+    recover(cluster, options()).await.unwrap();
+    await_service(cluster).await.unwrap();
+}
+
+async fn send(client: &Copier, method: Method, path: &str, body: &'static str) {
+    client.send(method, path, &[], body.into()).await.unwrap();
+}
+
+async fn weigh(cluster: &Cluster, machines: &[usize], bytes: u64) {
+    for machine in machines {
+        let disk = engine(cluster, *machine).disk_id();
+        cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await.unwrap();
+    }
+    sleep(Duration::from_secs(3)).await;
+    await_rest(cluster, false).await.unwrap();
+}
+
+async fn drop_tombstones(cluster: &Cluster) {
+    await_rest(cluster, false).await.unwrap();
+    cluster.set_clocks(120_000);
+    sleep(Duration::from_secs(12)).await;
+}
+
+#[test]
+fn every_kind_of_backup_comes_back() {
+    for (seed, source) in (1..).zip(Source::ALL) {
+        on_cluster_with(seed, of(4, "2+1"), async move |cluster| {
+            let clients = fill(&cluster).await.clients;
+            let mut inventory = Inventory::new(&clients, vec!["plain".into(), "versioned".into()]);
+            let before = inventory.read_all().await.unwrap();
+            Box::pin(restore::check(&cluster, &clients, source, &mut inventory, &before)).await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn two_old_copies_do_not_outvote_the_newest() {
+    on_cluster(1, async |cluster| {
+        let client = fill(&cluster).await;
+        let mut backups = snapshots(&cluster, [0, 1]);
+        send(&client, Method::PUT, "/plain/0/100", "newer").await;
+        send(&client, Method::PUT, "/versioned/k", "newer").await;
+        send(&client, Method::DELETE, "/plain/0/9500", "").await;
+        client.copy("/plain/link", "/plain/late", &[]).await.unwrap();
+        let newest = served(&cluster).await;
+        backups.extend(snapshots(&cluster, [2]));
+        restore_from(&cluster, &backups).await;
+        cluster.machines[2].lock().crash(true);
+        assert_eq!(served(&cluster).await, newest);
+    });
+}
+
+#[test]
+fn a_move_between_the_copies_hides_nothing() {
+    for code in ["", "2+1"] {
+        on_cluster_with(2, of(6, code), async |cluster| {
+            weigh(&cluster, &[3, 4, 5], 0).await;
+            fill(&cluster).await;
+            let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, 1..6));
+            weigh(&cluster, &[3, 4, 5], 1 << 30).await;
+            weigh(&cluster, &[0, 1, 2], 0).await;
+            backups.extend(snapshots(&cluster, [0]));
+            start_from(&cluster, &backups, false).await.unwrap();
+            // The former members must outwait a slow merge.
+            cluster.world.network.lose_answers("ScanRows");
+            recover(&cluster, options()).await.unwrap();
+            sleep(Duration::from_secs(8)).await;
+            cluster.world.network.mend();
+            await_service(&cluster).await.unwrap();
+            assert_eq!(served(&cluster).await, before);
+            sleep(Duration::from_secs(35)).await;
+            let left = engine(&cluster, 1).stats();
+            assert_eq!((left.rows, left.chunks), (0, 0));
+        });
+    }
+}
+
+#[test]
+fn a_disk_that_had_left_brings_nothing_back() {
+    on_cluster_with(3, of(4, ""), async |cluster| {
+        let client = fill(&cluster).await;
+        let mut backups = snapshots(&cluster, [3]);
+        weigh(&cluster, &[3], 0).await;
+        Inventory::new(&client.clients, vec!["plain".into()]).delete_objects().await.unwrap();
+        drop_tombstones(&cluster).await;
+        let left = served(&cluster).await;
+        backups.extend(snapshots(&cluster, 0..3));
+        restore_from(&cluster, &backups).await;
+        assert_eq!(served(&cluster).await, left);
+    });
+}
+
+#[test]
+fn what_was_perhaps_deleted_is_listed_and_keys_wait_for_the_operator() {
+    on_cluster(4, async |cluster| {
+        let client = fill(&cluster).await;
+        let key = NewKey { id: None, secret: None, name: "old".into(), role: Role::Admin, buckets: None, owner: None };
+        let key = catalog(&cluster).create_key(key).await.unwrap();
+        let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, [0]));
+        send(&client, Method::DELETE, "/plain/0/9500", "").await;
+        catalog(&cluster).delete_key(&key.id).await.unwrap();
+        drop_tombstones(&cluster).await;
+        backups.extend(snapshots(&cluster, [1, 2]));
+        restore_from(&cluster, &backups).await;
+        assert_eq!(served(&cluster).await, before);
+
+        let (name, catalog) = (format!("key/{}", key.id), catalog(&cluster));
+        let look = recoverer(&cluster, 1).unwrap().look(&options()).await.unwrap();
+        let listed = look.copies.values().flat_map(|it| &it.mark.perhaps_deleted);
+        assert_eq!(BTreeSet::from_iter(listed.map(|it| it.key.as_str())), BTreeSet::from(["0/9500", name.as_str()]));
+        assert_eq!(catalog.unconfirmed().await.unwrap(), [name.as_str()]);
+        assert!(catalog.access_key(&key.id).await.unwrap().is_none());
+        assert!(catalog.confirm("key/other").await.is_err());
+        for _ in 0..2 {
+            catalog.confirm(&name).await.unwrap();
+        }
+        assert_eq!(catalog.access_key(&key.id).await.unwrap().unwrap().secret, key.secret);
+        assert!(catalog.unconfirmed().await.unwrap().is_empty());
+    });
+}
+
+#[test]
+fn members_take_the_highest_limits_and_revocations_in_an_era_of_their_own() {
+    on_cluster(5, async |cluster| {
+        await_rest(&cluster, false).await.unwrap();
+        let mut backups = snapshots(&cluster, [0, 1]);
+        let (newest, partition, bucket) = (engine(&cluster, 2), PartitionId(0), BucketId([7; 16]));
+        let (bound, generation) = (newest.horizon_recorded().minus_ms(5_000), Generation(9));
+        let horizon = bound.plus_ms(60_000);
+        let ballot = Ballot::last_at(horizon.plus_ms(1));
+        newest.record_horizon(horizon).await.unwrap();
+        newest.submit(Mutation::Floor { partition, ballot }).await.unwrap();
+        newest.submit(Mutation::Bound { partition, bound }).await.unwrap();
+        newest.submit(Mutation::Generation { bucket, generation }).await.unwrap();
+        // As if this copy were of a fork that the newest layout does not know.
+        let (disk, revoked) = (cluster.machines[2].lock().folder().join("disk"), NodeId::from_u128(77));
+        let mut layout = disk_layout::read(&disk).unwrap().unwrap();
+        layout.revoked.insert(revoked);
+        disk_layout::write(&disk, &layout).unwrap();
+        backups.extend(snapshots(&cluster, [2]));
+
+        restore_from(&cluster, &backups).await;
+        await_rest(&cluster, false).await.unwrap();
+        let (oldest, first) = (engine(&cluster, 0), cluster.layout().unwrap());
+        let facts = oldest.partition(partition);
+        assert!(facts.floor >= ballot && facts.bound >= bound, "{facts:?}");
+        assert!(oldest.partition(PartitionId(1)).floor.time >= horizon);
+        assert_eq!(oldest.generation(bucket), generation);
+        assert!(first.revoked.contains(&revoked));
+
+        cluster.set_clocks(120_000);
+        restore_from(&cluster, &backups).await;
+        assert!(cluster.layout().unwrap().era > first.era);
+    });
+}
+
+#[test]
+fn a_restore_needs_every_disk_and_consent() {
+    on_cluster_with(6, Settings::calm_at(4), async |cluster| {
+        let refusal = async |wanted, words: &str| {
+            let why = recover(&cluster, wanted).await.unwrap_err();
+            assert!(why.contains(words), "{why}");
+        };
+        fill(&cluster).await;
+        let before = served(&cluster).await;
+        refusal(options(), "no restore is waiting").await;
+        start_from(&cluster, &snapshots(&cluster, [0, 1]), false).await.unwrap();
+        refusal(RecoveryOptions::default(), "add --restored").await;
+        refusal(options(), "is not prepared").await;
+        cluster.machines[2].lock().crash(true);
+        refusal(options(), "does not answer").await;
+        let nodes = BTreeSet::from([cluster.machines[2].lock().id]);
+        let wanted = RecoveryOptions { nodes, ..options() };
+        refusal(RecoveryOptions { raises_level: false, ..wanted.clone() }, "--raise-level").await;
+        recover(&cluster, wanted.clone()).await.unwrap();
+        let first = cluster.layout().unwrap();
+        recover(&cluster, wanted).await.unwrap();
+        assert_eq!((cluster.layout().unwrap().era, first.level), (first.era, Level(5)));
+        await_service(&cluster).await.unwrap();
+        assert_eq!(served(&cluster).await, before);
+    });
+}
+
+#[test]
+fn the_merge_waits_for_a_silent_disk_until_it_is_given_up() {
+    on_cluster(7, async |cluster| {
+        fill(&cluster).await;
+        let before = served(&cluster).await;
+        start_from(&cluster, &snapshots(&cluster, 0..3), false).await.unwrap();
+        recover(&cluster, options()).await.unwrap();
+        cluster.machines[2].lock().crash(true);
+        sleep(Duration::from_secs(25)).await;
+        assert!(catalog(&cluster).list_keys().await.is_err());
+        let nodes = BTreeSet::from([cluster.machines[2].lock().id]);
+        recover(&cluster, RecoveryOptions { nodes, ..RecoveryOptions::default() }).await.unwrap();
+        await_service(&cluster).await.unwrap();
+        assert_eq!(served(&cluster).await, before);
+    });
+}
+
+#[test]
+fn a_disk_that_cannot_store_the_layout_joins_nothing() {
+    on_cluster_with(8, of(4, ""), async |cluster| {
+        weigh(&cluster, &[3], 0).await;
+        let (engine, folder) = (engine(&cluster, 3), cluster.machines[3].lock().folder());
+        let joined = || Vec::from_iter((0..8).map(|it| engine.partition(PartitionId(it)).joined));
+        let (before, disk, bytes) = (joined(), engine.disk_id(), 1 << 30);
+        std::fs::remove_dir_all(folder.join("disk/member")).unwrap();
+        cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(joined(), before);
+        std::fs::create_dir(folder.join("disk/member")).unwrap();
+        await_rest(&cluster, false).await.unwrap();
+        assert_ne!(joined(), before);
+    });
+}
