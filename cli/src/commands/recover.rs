@@ -95,14 +95,9 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         wanted.confirm = Some(plan.cluster_id);
     }
     let done = args.admin.call(PostRecovery { body: wanted }).await?;
-    args.admin.print(&done, |done| match args.restored {
-        false => print_done(done),
-        true if args.keep.is_empty() => anstream::println!(
-            "era {}: {}\n`ringfort doctor` shows the merge, and the verification that follows it",
-            done.account.era,
-            done.account.what
-        ),
-        true => anstream::println!("usable again: {}", args.keep.join(", ")),
+    args.admin.print(&done, |done| match args.keep.is_empty() {
+        true => print_done(done),
+        false => anstream::println!("usable again: {}", args.keep.join(", ")),
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -298,7 +293,7 @@ fn print_done(done: &RecoveryDone) {
             done.untold.join(", ")
         );
     }
-    anstream::println!("missing replicas are being rebuilt: see `ringfort status`");
+    anstream::println!("missing replicas are being rebuilt: see `ringfort doctor`");
 }
 
 fn print_history(history: &RecoveryHistory) {

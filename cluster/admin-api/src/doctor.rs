@@ -22,7 +22,6 @@ mod nodes;
 mod processes;
 mod redundancy;
 mod replication;
-mod restore;
 mod roles;
 mod serving;
 mod site;
@@ -67,7 +66,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     backup_pin::look,
     jobs::look,
     log::look,
-    restore::look,
+    control::restored,
 ];
 
 /// Who states claims.

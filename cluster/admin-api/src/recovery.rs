@@ -106,7 +106,7 @@ pub struct RecoveryPlan {
 /// What restored copies hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreReport {
-    /// Before the restore: about when each `NODE/DISK` was last written, in milliseconds since 1970.
+    /// About when each `NODE/DISK` was last written before this start, in milliseconds since 1970.
     pub copies: BTreeMap<String, u64>,
     /// The partitions with too few full copies, which may lack older writes too.
     pub incomplete: u64,

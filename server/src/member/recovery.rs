@@ -40,8 +40,7 @@ impl Recover for NodeRecovery {
             let mut plan = plan_of(&outlook, &wanted);
             if wanted.restored {
                 let report = restore_report(&outlook, &catalog).await;
-                plan.restore =
-                    Some(report.map_err(|it| format!("{it}: try again after the merge"))?);
+                plan.restore = Some(report.map_err(|it| format!("{it}: wait for the merge"))?);
             }
             Ok(plan)
         })
@@ -56,9 +55,7 @@ impl Recover for NodeRecovery {
                 catalog.confirm(name).await.map_err(|it| it.to_string())?;
             }
             let done = recoverer.carry_out(&resolved).await?;
-            if !wanted.restored {
-                spawn_boxed(raise_generations(catalog));
-            }
+            spawn_boxed(raise_generations(catalog, wanted.restored));
             let layout = recoverer
                 .layouts
                 .current()
@@ -88,45 +85,19 @@ impl Recover for NodeRecovery {
 
 /// Moves every bucket's rules past what nodes may hold of them, once there is a quorum of everything. The same command again
 /// does it again, should this process end before.
-async fn raise_generations(catalog: Catalog) {
-    const AGAIN_AFTER: Duration = Duration::from_secs(2);
-    const TRIES_MAX: u32 = 300;
-    for _ in 0..TRIES_MAX {
-        match catalog.raise_generations(false).await {
-            Ok(buckets) => {
-                tracing::info!(
-                    buckets,
-                    "raised the generations of all buckets after the recovery"
-                );
-                return;
-            }
-            Err(error) => {
-                tracing::debug!(%error, "cannot raise the generations of all buckets yet")
-            }
-        }
-        tokio::time::sleep(AGAIN_AFTER).await;
+async fn raise_generations(catalog: Catalog, is_restore: bool) {
+    while let Err(error) = catalog.raise_generations(is_restore).await {
+        tracing::debug!(%error, "cannot raise the generations of all buckets yet");
+        tokio::time::sleep(Duration::from_secs(2)).await;
     }
-    tracing::error!(
-        "cannot raise the generations of all buckets after the recovery: run the same `ringfort unsafe-recover` again, or \
-         requests may get 503"
-    );
+    tracing::info!("raised the generations of all buckets after the recovery");
 }
 
-/// The same in each era of a restored cluster, however long its merge takes.
+/// The same at each start of a restored cluster: a merge may outlast the process that began it.
 pub(crate) async fn raise_after_restores(catalog: Catalog, layouts: Arc<LayoutStore>) {
-    let (mut layouts, mut era) = (layouts.subscribe(), 0);
-    loop {
-        let layout = layouts.borrow_and_update().clone();
-        if let Some(layout) = layout.filter(|it| it.era.0 > era && is_restored(it)) {
-            era = layout.era.0;
-            while let Err(error) = catalog.raise_generations(true).await {
-                tracing::debug!(%error, "cannot raise the generations of all buckets yet");
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        }
-        if layouts.changed().await.is_err() {
-            return;
-        }
+    let is_due = |layout: &Option<Arc<Layout>>| layout.as_deref().is_some_and(is_restored);
+    if layouts.subscribe().wait_for(is_due).await.is_ok() {
+        raise_generations(catalog, true).await;
     }
 }
 
@@ -148,9 +119,7 @@ async fn restore_report(
             report.is_partial |= disk.standing == DiskStanding::In;
             continue;
         };
-        if copy.mark.is_pending {
-            (report.copies).insert(format!("{}/{}", node.name, disk.id), copy.horizon.ms());
-        }
+        (report.copies).insert(format!("{}/{}", node.name, disk.id), copy.horizon.ms());
         report.is_partial |=
             copy.is_merging || copy.mark.perhaps_deleted.len() >= RestoreMark::LISTED_MAX;
         let rows = (copy.mark.perhaps_deleted.iter()).filter(|it| set_aside(it).is_none());
@@ -159,9 +128,8 @@ async fn restore_report(
     }
     for (id, row) in (0..).map(PartitionId).zip(&base.rows) {
         let full = copies.values().filter(|it| it.mark.rows.contains_key(&id));
-        let is_short =
-            base.row(id).is_some() && full.count() < base.sources_min(id, row.deciders());
-        report.incomplete += u64::from(is_short && !outlook.is_done);
+        let is_short = full.count() < base.sources_min(id, row.deciders());
+        report.incomplete += u64::from(is_short && base.row(id).is_some() && !outlook.is_done);
     }
     Ok(report)
 }

@@ -106,12 +106,8 @@ impl Recoverer {
         let newest = begun.iter().map(|taken| taken.layout.era);
         let newest = newest.chain(accepted).max();
         let era = Era(newest.unwrap_or_default().max(base.era).0.saturating_add(1));
-        let earliest = earliest_era(self.environment.now_ms());
-        let era = if wanted.is_restore {
-            era.max(earliest)
-        } else {
-            era
-        };
+        let earliest = Some(earliest_era(self.environment.now_ms())).filter(|_| wanted.is_restore);
+        let era = era.max(earliest.unwrap_or(era));
         let control = match wanted.control.is_empty() {
             _ if is_by_control => None,
             true if has_control => None,

@@ -203,9 +203,9 @@ impl Members {
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut memberships = self.memberships.write();
         let membership = memberships.get_mut(&partition);
-        let membership = membership
-            .filter(|membership| membership.epoch == epoch && membership.replica == replica);
-        match membership {
+        // A merge holds in any epoch.
+        let membership = membership.filter(|it| it.epoch == epoch || merges(replica.joined));
+        match membership.filter(|it| it.replica == replica) {
             Some(membership) if membership.standing == Standing::New => {
                 membership.standing = Standing::Votes;
                 self.unmerged.write().remove(&partition);

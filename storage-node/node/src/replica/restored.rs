@@ -79,11 +79,4 @@ impl DiskReplica {
     pub(crate) fn unmerged(&self) -> Vec<(PartitionId, Replica)> {
         Vec::from_iter(self.inner.members.unmerged.read().clone())
     }
-
-    /// Votes in a merged partition, whose epoch may have risen during the merge.
-    pub(crate) fn open_merged(&self, partition: PartitionId, own: Replica) {
-        if let Some((epoch, _)) = self.inner.members.membership_in(partition) {
-            self.inner.members.open(partition, epoch, own);
-        }
-    }
 }

@@ -98,7 +98,11 @@ impl<'a> Closing<'a> {
         }
     }
 
-    pub(super) async fn run(&mut self, source: Option<Source>, report: &mut Report) -> Result<(), String> {
+    pub(super) async fn run(
+        &mut self,
+        source: Option<Source>,
+        report: &mut Report,
+    ) -> Result<(), String> {
         let buckets = self.buckets().await?.into_keys().collect();
         let mut inventory = Inventory::new(self.clients, buckets);
         inventory.remove_lifecycle_rules().await?;
@@ -116,7 +120,8 @@ impl<'a> Closing<'a> {
         if let Ok(served) = &read {
             if let Some(source) = source.filter(|_| restarts) {
                 self.cluster.world.trace.begin("restore");
-                let restored = restore::check(self.cluster, self.clients, source, &mut inventory, served);
+                let restored =
+                    restore::check(self.cluster, self.clients, source, &mut inventory, served);
                 let restored = Box::pin(restored).await.map_err(|it| it.to_string());
                 report.check(Promise::Restores, restored.clone());
                 restored?;

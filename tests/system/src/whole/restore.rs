@@ -43,14 +43,25 @@ pub struct Backup {
 impl Backup {
     /// A snapshot of the virtual machine.
     pub fn snapshot(cluster: &Cluster, machine: usize) -> Outcome<Self> {
-        let (it, folder) = (cluster.machines[machine].lock(), tempfile::tempdir_in(&cluster.world.folder)?);
+        let (it, folder) = (
+            cluster.machines[machine].lock(),
+            tempfile::tempdir_in(&cluster.world.folder)?,
+        );
         copy_folder(&it.folder(), folder.path())?;
-        Ok(Self { machine, platter: it.disk.platter.copy_of_synced(), folder, kind: CopyKind::Atomic })
+        Ok(Self {
+            machine,
+            platter: it.disk.platter.copy_of_synced(),
+            folder,
+            kind: CopyKind::Atomic,
+        })
     }
 
     /// Lists the files of a pinned disk, and reads one after another while it runs.
     async fn of_files(cluster: &Cluster, machine: usize) -> Outcome<Self> {
-        let (from, to) = (cluster.machines[machine].lock().disk.platter.clone(), SimulatedDisk::new(1));
+        let (from, to) = (
+            cluster.machines[machine].lock().disk.platter.clone(),
+            SimulatedDisk::new(1),
+        );
         let names = from.list()?;
         for name in &names {
             sleep(Duration::from_secs(1) / u32::try_from(names.len())?).await;
@@ -61,16 +72,26 @@ impl Backup {
             }
         }
         to.sync_directory()?;
-        Ok(Self { platter: to, kind: CopyKind::Pinned, ..Self::snapshot(cluster, machine)? })
+        Ok(Self {
+            platter: to,
+            kind: CopyKind::Pinned,
+            ..Self::snapshot(cluster, machine)?
+        })
     }
 
     /// Only the data disk, and what the guide says to keep: the authority and the keys.
     pub fn without_system_disk(self, cluster: &Cluster) -> Outcome<Self> {
-        let (from, folder) = (self.folder.path(), tempfile::tempdir_in(&cluster.world.folder)?);
+        let (from, folder) = (
+            self.folder.path(),
+            tempfile::tempdir_in(&cluster.world.folder)?,
+        );
         copy_folder(&from.join("disk"), &folder.path().join("disk"))?;
         cluster.world.authority.save(folder.path())?;
         if from.join(keyring::FILE_NAME).exists() {
-            std::fs::copy(from.join(keyring::FILE_NAME), folder.path().join(keyring::FILE_NAME))?;
+            std::fs::copy(
+                from.join(keyring::FILE_NAME),
+                folder.path().join(keyring::FILE_NAME),
+            )?;
         }
         let layout = disk_layout::read(&from.join("disk"))?.ok_or("a disk has no layout")?;
         LayoutStore::open(folder.path(), cluster.world.cluster)?.adopt(layout)?;
@@ -86,8 +107,8 @@ impl Backup {
         let layout = layout.ok_or("a copy has no layout")?;
         let copy = DiskCopy::check(Arc::new(machine.disk.platter.clone()), self.kind)?;
         if let Some(pinned) = copy.pinned_layout() {
- disk_layout::write(&folder.join("disk"), pinned)?;
-}
+            disk_layout::write(&folder.join("disk"), pinned)?;
+        }
         disk_layout::mark_restored(&folder.join("disk"), copy.ids().0, &layout)?;
         copy.restore(&layout)?;
         machine.moved_from = None;
@@ -98,13 +119,23 @@ impl Backup {
 /// `unsafe-recover --restored --raise-level`.
 #[must_use]
 pub fn options() -> RecoveryOptions {
-    RecoveryOptions { is_restore: true, raises_level: true, ..RecoveryOptions::default() }
+    RecoveryOptions {
+        is_restore: true,
+        raises_level: true,
+        ..RecoveryOptions::default()
+    }
 }
 
 /// Who carries out that command on a machine.
 pub fn recoverer(cluster: &Cluster, machine: usize) -> Outcome<Arc<Recoverer>> {
     let machine = cluster.machines[machine].lock();
-    Ok(Arc::clone(&machine.running.as_ref().ok_or("a node does not run")?.recoverer))
+    Ok(Arc::clone(
+        &machine
+            .running
+            .as_ref()
+            .ok_or("a node does not run")?
+            .recoverer,
+    ))
 }
 
 /// Puts all copies back, and restarts their machines and the gateways, perhaps on new addresses.
@@ -166,12 +197,27 @@ struct Writer {
 
 impl Writer {
     async fn change(&mut self, key: usize) -> Outcome {
-        let id = body::id(&self.random.bits().to_string(), self.random.pick(&[100, 1_500, 9_000]));
+        let id = body::id(
+            &self.random.bits().to_string(),
+            self.random.pick(&[100, 1_500, 9_000]),
+        );
         let value = body::of(&id).filter(|_| self.random.chance(800));
-        let method = if value.is_some() { Method::PUT } else { Method::DELETE };
-        let (path, body) = (format!("/restored/{key}"), value.clone().unwrap_or_default());
+        let method = if value.is_some() {
+            Method::PUT
+        } else {
+            Method::DELETE
+        };
+        let (path, body) = (
+            format!("/restored/{key}"),
+            value.clone().unwrap_or_default(),
+        );
         self.values[key].push(value);
-        self.client.insist(Request { body, ..Request::new(method, &path) }).await?;
+        self.client
+            .insist(Request {
+                body,
+                ..Request::new(method, &path)
+            })
+            .await?;
         Ok(())
     }
 
@@ -188,14 +234,20 @@ impl Writer {
     async fn check(&mut self) -> Outcome {
         for (key, values) in self.values.iter().enumerate() {
             let path = format!("/restored/{key}");
-            let found = match self.client.demand(0, Request::new(Method::GET, &path)).await {
+            let found = match self
+                .client
+                .demand(0, Request::new(Method::GET, &path))
+                .await
+            {
                 Ok(answer) => Some(answer.body),
                 Err(why) if why.contains("NoSuchKey") => None,
                 Err(_) if values.len() > 1 => continue,
                 Err(why) => return Err(why.into()),
             };
             if !values.contains(&found) {
-                return Err(format!("{path} is back as {:?}", found.map(|it| body::id_of(&it))).into());
+                return Err(
+                    format!("{path} is back as {:?}", found.map(|it| body::id_of(&it))).into(),
+                );
             }
         }
         Ok(())
@@ -203,7 +255,13 @@ impl Writer {
 }
 
 /// Copies the cluster while a client writes and partitions move, and restores it amid power cuts. `served` must be back then.
-pub async fn check(cluster: &Cluster, clients: &Clients, source: Source, inventory: &mut Inventory, served: &Bodies) -> Outcome {
+pub async fn check(
+    cluster: &Cluster,
+    clients: &Clients,
+    source: Source,
+    inventory: &mut Inventory,
+    served: &Bodies,
+) -> Outcome {
     let mut random = Random::new(mix(cluster.world.seed ^ 0x7265_7374));
     let mut writer = Writer {
         client: Client::new(clients, Duration::from_secs(30)),
@@ -222,10 +280,16 @@ pub async fn check(cluster: &Cluster, clients: &Clients, source: Source, invento
     start_from(cluster, &backups, random.chance(500)).await?;
     let wanted = options();
     for _ in 0..random.below(3) {
-        let (machine, cut_after) = (random.index(count), random.pick(&[10, 20, 30, 200, 600, 1_200]));
+        let (machine, cut_after) = (
+            random.index(count),
+            random.pick(&[10, 20, 30, 200, 600, 1_200]),
+        );
         let recoverer = recoverer(cluster, machine)?;
         let cut_after = Duration::from_millis(random.between(0, cut_after));
-        drop(tokio::join!(tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)), sleep(cut_after)));
+        drop(tokio::join!(
+            tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)),
+            sleep(cut_after)
+        ));
         cluster.machines[machine].lock().crash(true);
         cluster.start_nodes()?;
     }
@@ -234,7 +298,9 @@ pub async fn check(cluster: &Cluster, clients: &Clients, source: Source, invento
     await_service(cluster).await?;
     insist(async || Ok(super::rest::look(cluster, false).await?)).await?;
     writer.check().await?;
-    Inventory::new(clients, vec!["restored".to_owned()]).delete_objects().await?;
+    Inventory::new(clients, vec!["restored".to_owned()])
+        .delete_objects()
+        .await?;
     let back = inventory.read_all().await?;
     let mut names = served.keys().chain(back.keys());
     match names.find(|name| served.get(name) != back.get(name)) {
@@ -243,12 +309,28 @@ pub async fn check(cluster: &Cluster, clients: &Clients, source: Source, invento
     }
 }
 
-async fn back_up(cluster: &Cluster, source: Source, writer: &mut Writer, random: &mut Random) -> Outcome<Vec<Backup>> {
-    let (layout, admin) = (cluster.layout().ok_or("there is no layout")?, cluster.admin(0));
+async fn back_up(
+    cluster: &Cluster,
+    source: Source,
+    writer: &mut Writer,
+    random: &mut Random,
+) -> Outcome<Vec<Backup>> {
+    let (layout, admin) = (
+        cluster.layout().ok_or("there is no layout")?,
+        cluster.admin(0),
+    );
     let is_pinned = source == Source::PinnedFiles && layout.level >= LEVEL;
-    let no_problems = |problems: Vec<String>| -> Outcome { problems.first().map_or(Ok(()), |it| Err(it.as_str().into())) };
+    let no_problems = |problems: Vec<String>| -> Outcome {
+        problems
+            .first()
+            .map_or(Ok(()), |it| Err(it.as_str().into()))
+    };
     if is_pinned {
-        let pin = || admin.call(PostBackupPin { body: PinRequest { for_s: 3_600 } });
+        let pin = || {
+            admin.call(PostBackupPin {
+                body: PinRequest { for_s: 3_600 },
+            })
+        };
         insist(async || no_problems(pin().await?.problems)).await?;
     }
     let mut left = Vec::from_iter(0..cluster.machines.len());
@@ -256,7 +338,10 @@ async fn back_up(cluster: &Cluster, source: Source, writer: &mut Writer, random:
     while !left.is_empty() {
         order.push(left.remove(random.index(left.len())));
     }
-    let (disk, bytes) = (layout.disks[random.index(layout.disks.len())].id, DISK_BYTES / 8);
+    let (disk, bytes) = (
+        layout.disks[random.index(layout.disks.len())].id,
+        DISK_BYTES / 8,
+    );
     let copying = async {
         let mut backups = Vec::new();
         for machine in order {
@@ -266,7 +351,12 @@ async fn back_up(cluster: &Cluster, source: Source, writer: &mut Writer, random:
             });
             if backups.len() == 1 {
                 // It is refused if the disk is out, or a code needs it.
-                drop(cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await);
+                drop(
+                    cluster
+                        .operator
+                        .change(LayoutChange::SetWeight { disk, bytes })
+                        .await,
+                );
             }
             sleep(Duration::from_millis(random.between(0, 1_500))).await;
         }
@@ -285,7 +375,8 @@ async fn back_up(cluster: &Cluster, source: Source, writer: &mut Writer, random:
             writer.values[key].clear();
             writer.change(key).await?;
         }
-        let disks = (0..backups.len()).map(|it| Backup::snapshot(cluster, it)?.without_system_disk(cluster));
+        let disks = (0..backups.len())
+            .map(|it| Backup::snapshot(cluster, it)?.without_system_disk(cluster));
         return disks.collect();
     }
     Ok(backups)

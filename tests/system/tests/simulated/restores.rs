@@ -5,8 +5,8 @@
 use crate::extract::fill;
 use http::Method;
 use ringfort_catalog::{Catalog, NewKey, Role};
-use ringfort_control::recover::RecoveryOptions;
 use ringfort_control::disk_layout;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::change::LayoutChange;
@@ -17,7 +17,9 @@ use ringfort_tests::clients::inventory::{Bodies, Inventory};
 use ringfort_tests::whole::calm::{on_cluster, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::rest::await_rest;
-use ringfort_tests::whole::restore::{self, Backup, Source, await_service, options, recoverer, start_from};
+use ringfort_tests::whole::restore::{
+    self, Backup, Source, await_service, options, recoverer, start_from,
+};
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::BucketId;
 use std::collections::BTreeSet;
@@ -25,19 +27,38 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 fn of(nodes: u8, code: &str) -> Settings {
-    Settings { nodes, gateways: 1, code: code.parse().ok(), ..Settings::calm() }
+    Settings {
+        nodes,
+        gateways: 1,
+        code: code.parse().ok(),
+        ..Settings::calm()
+    }
 }
 
 async fn served(cluster: &Cluster) -> Bodies {
- crate::extract::served(&Copier { clients: cluster.clients(3), gateway: 0 }).await
+    crate::extract::served(&Copier {
+        clients: cluster.clients(3),
+        gateway: 0,
+    })
+    .await
 }
 
 fn snapshots(cluster: &Cluster, machines: impl IntoIterator<Item = usize>) -> Vec<Backup> {
-    machines.into_iter().map(|it| Backup::snapshot(cluster, it).unwrap()).collect()
+    machines
+        .into_iter()
+        .map(|it| Backup::snapshot(cluster, it).unwrap())
+        .collect()
 }
 
 fn engine(cluster: &Cluster, machine: usize) -> Engine {
-    cluster.machines[machine].lock().running.as_ref().unwrap().node.engines().remove(0)
+    cluster.machines[machine]
+        .lock()
+        .running
+        .as_ref()
+        .unwrap()
+        .node
+        .engines()
+        .remove(0)
 }
 
 fn catalog(cluster: &Cluster) -> Catalog {
@@ -45,7 +66,11 @@ fn catalog(cluster: &Cluster) -> Catalog {
 }
 
 async fn recover(cluster: &Cluster, wanted: RecoveryOptions) -> Result<(), String> {
-    recoverer(cluster, 0).unwrap().carry_out(&wanted).await.map(drop)
+    recoverer(cluster, 0)
+        .unwrap()
+        .carry_out(&wanted)
+        .await
+        .map(drop)
 }
 
 /// Returns before any sweep or handover could help.
@@ -62,7 +87,11 @@ async fn send(client: &Copier, method: Method, path: &str, body: &'static str) {
 async fn weigh(cluster: &Cluster, machines: &[usize], bytes: u64) {
     for machine in machines {
         let disk = engine(cluster, *machine).disk_id();
-        cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await.unwrap();
+        cluster
+            .operator
+            .change(LayoutChange::SetWeight { disk, bytes })
+            .await
+            .unwrap();
     }
     sleep(Duration::from_secs(3)).await;
     await_rest(cluster, false).await.unwrap();
@@ -81,7 +110,15 @@ fn every_kind_of_backup_comes_back() {
             let clients = fill(&cluster).await.clients;
             let mut inventory = Inventory::new(&clients, vec!["plain".into(), "versioned".into()]);
             let before = inventory.read_all().await.unwrap();
-            Box::pin(restore::check(&cluster, &clients, source, &mut inventory, &before)).await.unwrap();
+            Box::pin(restore::check(
+                &cluster,
+                &clients,
+                source,
+                &mut inventory,
+                &before,
+            ))
+            .await
+            .unwrap();
         });
     }
 }
@@ -94,7 +131,10 @@ fn two_old_copies_do_not_outvote_the_newest() {
         send(&client, Method::PUT, "/plain/0/100", "newer").await;
         send(&client, Method::PUT, "/versioned/k", "newer").await;
         send(&client, Method::DELETE, "/plain/0/9500", "").await;
-        client.copy("/plain/link", "/plain/late", &[]).await.unwrap();
+        client
+            .copy("/plain/link", "/plain/late", &[])
+            .await
+            .unwrap();
         let newest = served(&cluster).await;
         backups.extend(snapshots(&cluster, [2]));
         restore_from(&cluster, &backups).await;
@@ -134,7 +174,10 @@ fn a_disk_that_had_left_brings_nothing_back() {
         let client = fill(&cluster).await;
         let mut backups = snapshots(&cluster, [3]);
         weigh(&cluster, &[3], 0).await;
-        Inventory::new(&client.clients, vec!["plain".into()]).delete_objects().await.unwrap();
+        Inventory::new(&client.clients, vec!["plain".into()])
+            .delete_objects()
+            .await
+            .unwrap();
         drop_tombstones(&cluster).await;
         let left = served(&cluster).await;
         backups.extend(snapshots(&cluster, 0..3));
@@ -147,7 +190,14 @@ fn a_disk_that_had_left_brings_nothing_back() {
 fn what_was_perhaps_deleted_is_listed_and_keys_wait_for_the_operator() {
     on_cluster(4, async |cluster| {
         let client = fill(&cluster).await;
-        let key = NewKey { id: None, secret: None, name: "old".into(), role: Role::Admin, buckets: None, owner: None };
+        let key = NewKey {
+            id: None,
+            secret: None,
+            name: "old".into(),
+            role: Role::Admin,
+            buckets: None,
+            owner: None,
+        };
         let key = catalog(&cluster).create_key(key).await.unwrap();
         let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, [0]));
         send(&client, Method::DELETE, "/plain/0/9500", "").await;
@@ -158,16 +208,26 @@ fn what_was_perhaps_deleted_is_listed_and_keys_wait_for_the_operator() {
         assert_eq!(served(&cluster).await, before);
 
         let (name, catalog) = (format!("key/{}", key.id), catalog(&cluster));
-        let look = recoverer(&cluster, 1).unwrap().look(&options()).await.unwrap();
+        let look = recoverer(&cluster, 1)
+            .unwrap()
+            .look(&options())
+            .await
+            .unwrap();
         let listed = look.copies.values().flat_map(|it| &it.mark.perhaps_deleted);
-        assert_eq!(BTreeSet::from_iter(listed.map(|it| it.key.as_str())), BTreeSet::from(["0/9500", name.as_str()]));
+        assert_eq!(
+            BTreeSet::from_iter(listed.map(|it| it.key.as_str())),
+            BTreeSet::from(["0/9500", name.as_str()])
+        );
         assert_eq!(catalog.unconfirmed().await.unwrap(), [name.as_str()]);
         assert!(catalog.access_key(&key.id).await.unwrap().is_none());
         assert!(catalog.confirm("key/other").await.is_err());
         for _ in 0..2 {
             catalog.confirm(&name).await.unwrap();
         }
-        assert_eq!(catalog.access_key(&key.id).await.unwrap().unwrap().secret, key.secret);
+        assert_eq!(
+            catalog.access_key(&key.id).await.unwrap().unwrap().secret,
+            key.secret
+        );
         assert!(catalog.unconfirmed().await.unwrap().is_empty());
     });
 }
@@ -182,11 +242,23 @@ fn members_take_the_highest_limits_and_revocations_in_an_era_of_their_own() {
         let horizon = bound.plus_ms(60_000);
         let ballot = Ballot::last_at(horizon.plus_ms(1));
         newest.record_horizon(horizon).await.unwrap();
-        newest.submit(Mutation::Floor { partition, ballot }).await.unwrap();
-        newest.submit(Mutation::Bound { partition, bound }).await.unwrap();
-        newest.submit(Mutation::Generation { bucket, generation }).await.unwrap();
+        newest
+            .submit(Mutation::Floor { partition, ballot })
+            .await
+            .unwrap();
+        newest
+            .submit(Mutation::Bound { partition, bound })
+            .await
+            .unwrap();
+        newest
+            .submit(Mutation::Generation { bucket, generation })
+            .await
+            .unwrap();
         // As if this copy were of a fork that the newest layout does not know.
-        let (disk, revoked) = (cluster.machines[2].lock().folder().join("disk"), NodeId::from_u128(77));
+        let (disk, revoked) = (
+            cluster.machines[2].lock().folder().join("disk"),
+            NodeId::from_u128(77),
+        );
         let mut layout = disk_layout::read(&disk).unwrap().unwrap();
         layout.revoked.insert(revoked);
         disk_layout::write(&disk, &layout).unwrap();
@@ -217,18 +289,30 @@ fn a_restore_needs_every_disk_and_consent() {
         fill(&cluster).await;
         let before = served(&cluster).await;
         refusal(options(), "no restore is waiting").await;
-        start_from(&cluster, &snapshots(&cluster, [0, 1]), false).await.unwrap();
+        start_from(&cluster, &snapshots(&cluster, [0, 1]), false)
+            .await
+            .unwrap();
         refusal(RecoveryOptions::default(), "add --restored").await;
         refusal(options(), "is not prepared").await;
         cluster.machines[2].lock().crash(true);
         refusal(options(), "does not answer").await;
         let nodes = BTreeSet::from([cluster.machines[2].lock().id]);
         let wanted = RecoveryOptions { nodes, ..options() };
-        refusal(RecoveryOptions { raises_level: false, ..wanted.clone() }, "--raise-level").await;
+        refusal(
+            RecoveryOptions {
+                raises_level: false,
+                ..wanted.clone()
+            },
+            "--raise-level",
+        )
+        .await;
         recover(&cluster, wanted.clone()).await.unwrap();
         let first = cluster.layout().unwrap();
         recover(&cluster, wanted).await.unwrap();
-        assert_eq!((cluster.layout().unwrap().era, first.level), (first.era, Level(5)));
+        assert_eq!(
+            (cluster.layout().unwrap().era, first.level),
+            (first.era, Level(5))
+        );
         await_service(&cluster).await.unwrap();
         assert_eq!(served(&cluster).await, before);
     });
@@ -239,13 +323,23 @@ fn the_merge_waits_for_a_silent_disk_until_it_is_given_up() {
     on_cluster(7, async |cluster| {
         fill(&cluster).await;
         let before = served(&cluster).await;
-        start_from(&cluster, &snapshots(&cluster, 0..3), false).await.unwrap();
+        start_from(&cluster, &snapshots(&cluster, 0..3), false)
+            .await
+            .unwrap();
         recover(&cluster, options()).await.unwrap();
         cluster.machines[2].lock().crash(true);
         sleep(Duration::from_secs(25)).await;
         assert!(catalog(&cluster).list_keys().await.is_err());
         let nodes = BTreeSet::from([cluster.machines[2].lock().id]);
-        recover(&cluster, RecoveryOptions { nodes, ..RecoveryOptions::default() }).await.unwrap();
+        recover(
+            &cluster,
+            RecoveryOptions {
+                nodes,
+                ..RecoveryOptions::default()
+            },
+        )
+        .await
+        .unwrap();
         await_service(&cluster).await.unwrap();
         assert_eq!(served(&cluster).await, before);
     });
@@ -259,7 +353,11 @@ fn a_disk_that_cannot_store_the_layout_joins_nothing() {
         let joined = || Vec::from_iter((0..8).map(|it| engine.partition(PartitionId(it)).joined));
         let (before, disk, bytes) = (joined(), engine.disk_id(), 1 << 30);
         std::fs::remove_dir_all(folder.join("disk/member")).unwrap();
-        cluster.operator.change(LayoutChange::SetWeight { disk, bytes }).await.unwrap();
+        cluster
+            .operator
+            .change(LayoutChange::SetWeight { disk, bytes })
+            .await
+            .unwrap();
         sleep(Duration::from_secs(5)).await;
         assert_eq!(joined(), before);
         std::fs::create_dir(folder.join("disk/member")).unwrap();

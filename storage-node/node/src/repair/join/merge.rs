@@ -1,23 +1,30 @@
 //! Merges all copies of a restored partition into a member, before it votes (docs/internals/design/restores.md). Every step may
 //! be repeated, and the identity is adopted last.
 
-mod chunks;
 mod rows;
 
-use super::Joiner;
-use crate::replica::{Adoption, DiskReplica, Learning};
-use futures_util::future::join_all;
+use super::{Joiner, PIECE};
+use crate::replica::{Adoption, DiskReplica, Learning, PoolSlot};
+use futures_util::future::{join_all, try_join_all};
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Generation, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::merkle::Leaves;
+use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::restore::{ANY_EPOCH, PartitionCopy, choose_copies, merges};
 use ringfort_types::id::{BucketId, Payload};
-use ringfort_wire::message::{Call, DigestsRequest, LeafSet, SurveyCopyRequest};
-use std::collections::BTreeMap;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::message::{
+    Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest,
+    SurveyCopyRequest,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const CHUNKS_AT_ONCE: usize = 4;
 
 type MergeResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -36,7 +43,7 @@ struct Survey {
     /// The leaves of rows, and of chunks, in which a copy differs from this disk.
     differing: BTreeMap<(PartitionId, DiskId), (u32, u32)>,
     adoptions: BTreeMap<PartitionId, Adoption>,
-    generations: BTreeMap<BucketId, Generation>,
+    generations: BTreeSet<(BucketId, Generation)>,
 }
 
 impl Joiner {
@@ -100,11 +107,7 @@ impl Merge<'_> {
         let all = self.partitions.iter();
         let adoptions: Vec<_> = all.map(|(id, it)| (it.clone(), adoption(id))).collect();
         let generations = Vec::from_iter(survey.generations);
-        self.disk.adopt_as_new(&adoptions, &generations).await?;
-        for it in self.partitions.values() {
-            self.disk.open_merged(it.partition, it.own);
-        }
-        Ok(())
+        Ok(self.disk.adopt_as_new(&adoptions, &generations).await?)
     }
 
     /// Every disk must answer, unless it is out. Even then it is read if it was restored: it may have failed after its copy.
@@ -127,10 +130,7 @@ impl Merge<'_> {
             let facts = self.joiner.facts_of(node.id, &replicas).await;
             let facts = facts.ok_or_else(|| format!("{} does not answer", node.name))?;
             let (sums, _) = self.ask(disk, DigestsRequest { replicas }).await?;
-            for (bucket, generation) in facts.generations {
-                let highest = survey.generations.entry(bucket).or_default();
-                *highest = generation.max(*highest);
-            }
+            survey.generations.extend(facts.generations);
             let all = partitions.iter().zip(reply.joined);
             for ((&id, joined), (held, sums)) in all.zip(facts.facts.into_iter().zip(sums.digests))
             {
@@ -142,8 +142,12 @@ impl Merge<'_> {
                 highest.floor = highest.floor.max(floor).max(Ballot::last_at(facts.horizon));
                 highest.bound = highest.bound.max(bound);
                 let (own, past) = (self.disk.engine().digest(id), reply.mark.rows.remove(&id));
-                let rows = differing(&own.rows, &sums.rows, past.is_some());
-                let chunks = differing(&own.chunks, &sums.chunks, false);
+                let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
+                let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
+                // Only a full member's lack of a row means anything.
+                let rows =
+                    own.rows.differing(&rows) & past.as_ref().map_or(rows.occupied(), |_| !0);
+                let chunks = own.chunks.differing(&chunks) & chunks.occupied();
                 survey.differing.insert((id, disk), (rows, chunks));
                 let copy = PartitionCopy {
                     disk,
@@ -160,6 +164,70 @@ impl Merge<'_> {
             }
         }
         Ok(survey)
+    }
+
+    /// A member of a pool takes the pieces of its slot, and whole copies. Sweeps decode the rest.
+    async fn merge_chunks(&self, survey: &Survey) -> MergeResult<()> {
+        let scans = survey.scans(|id, copy| {
+            let slots = PoolSlot::of(self.layout, id, copy.disk).zip(copy.past.as_ref());
+            match slots.and_then(|(slot, past)| past.holders.get(usize::from(slot.index))) {
+                // It has kept its slot, so readers find its pieces.
+                Some(holder) if *holder == copy.disk => 0,
+                _ => survey.differing[&(id, copy.disk)].1,
+            }
+        });
+        for (disk, wanted) in scans {
+            let mut next = Some(None);
+            while let Some(after) = next {
+                let (wanted, limit) = (wanted.clone(), PIECE);
+                let request = ScanChunksRequest {
+                    wanted,
+                    after,
+                    limit,
+                };
+                let (reply, _) = self.ask(disk, request).await?;
+                for some in reply.chunks.chunks(CHUNKS_AT_ONCE) {
+                    let taken = some.iter().map(|it| self.take_chunk(disk, &it.0, &it.1));
+                    try_join_all(Vec::from_iter(taken)).await?;
+                }
+                next = reply.examined.map(Some);
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_chunk(&self, from: DiskId, chunk: &ChunkRef, of: &ChunkOwner) -> MergeResult<()> {
+        let (disk, id) = (self.disk, chunk.id);
+        let partition = disk.partition_of_chunk(id);
+        let to = partition.and_then(|it| self.partitions.get(&it));
+        let Some((to, node)) = to.zip(self.layout.node_of(from)) else {
+            return Ok(());
+        };
+        let slot = PoolSlot::of(self.layout, to.partition, disk.id()).zip(PieceId::parse(id.0));
+        let belongs =
+            slot.is_none_or(|(slot, it)| slot.is_home_of(it) || it.piece() == Piece::Whole);
+        // A full disk must not keep the partition closed. The holder keeps the chunk until the members have it.
+        if !belongs || disk.has_chunk(id) || !disk.has_room_for_copies() {
+            return Ok(());
+        }
+        let request = FetchChunkRequest {
+            to: any(from),
+            partition: to.partition,
+            epoch: ANY_EPOCH,
+            id,
+            from: 0,
+            len: chunk.len,
+        };
+        match self.joiner.ask(node.id, request).await {
+            Ok((FetchChunkReply::Found, data)) => {
+                (disk.keep_copy(to.partition, to.epoch, chunk, of, data)).await?;
+                self.joiner.totals.lock().chunks += 1;
+            }
+            // The verification reports it, if no other copy has it.
+            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {}
+            answer => drop(answer?),
+        }
+        Ok(())
     }
 
     async fn ask<C: Call>(&self, disk: DiskId, request: C) -> MergeResult<(C::Reply, Payload)> {
@@ -193,12 +261,4 @@ impl Survey {
 const fn any(disk: DiskId) -> Replica {
     let joined = ANY_EPOCH;
     Replica { disk, joined }
-}
-
-fn differing(own: &Leaves, theirs: &[u64], counts_absence: bool) -> u32 {
-    match Leaves::from_sums(theirs) {
-        Some(theirs) if counts_absence => own.differing(&theirs),
-        Some(theirs) => own.differing(&theirs) & theirs.occupied(),
-        None => u32::MAX,
-    }
 }

@@ -1,7 +1,6 @@
 //! Takes the highest ballot of each row, in one pass over all copies in key order.
 
-use super::super::PIECE;
-use super::{Merge, MergeResult, Survey, any};
+use super::{Merge, MergeResult, PIECE, Survey, any};
 use futures_util::future::try_join_all;
 use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
