@@ -5,11 +5,11 @@ mod rows;
 
 use super::{Joiner, PIECE};
 use crate::replica::{Adoption, DiskReplica, Learning, PoolSlot};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Generation, PartitionId, Shard};
-use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
@@ -25,6 +25,7 @@ use ringfort_wire::message::{
 use std::collections::{BTreeMap, BTreeSet};
 
 const CHUNKS_AT_ONCE: usize = 4;
+const UNREADABLE: [NodeErrorCode; 2] = [NodeErrorCode::Corrupt, NodeErrorCode::Io];
 
 type MergeResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -80,8 +81,10 @@ impl Joiner {
     /// Whether a member may still need the rows of a disk that has left the partition.
     pub(crate) async fn awaits_merge(&self, layout: &Layout, partition: PartitionId) -> bool {
         let members = layout.rule(partition).map(|rule| rule.members());
+        // A later member has copied from a majority that had merged.
+        let members = members.filter(|all| all.iter().all(|it| merges(it.joined)));
         for Replica { disk, joined } in members.unwrap_or_default() {
-            if let Some(node) = layout.node_of(disk).filter(|_| merges(joined)) {
+            if let Some(node) = layout.node_of(disk) {
                 let partitions = vec![partition];
                 let asked = self.ask(node.id, SurveyCopyRequest { disk, partitions });
                 if !asked.await.is_ok_and(|(reply, _)| reply.joined == [joined]) {
@@ -112,28 +115,27 @@ impl Merge<'_> {
 
     /// Every disk must answer, unless it is out. Even then it is read if it was restored: it may have failed after its copy.
     async fn survey(&self) -> MergeResult<Survey> {
-        let partitions = Vec::from_iter(self.partitions.keys().copied());
-        let asked = self.layout.disks.iter().map(|entry| {
-            let (disk, partitions) = (entry.id, partitions.clone());
-            self.ask(disk, SurveyCopyRequest { disk, partitions })
-        });
-        let answers = join_all(Vec::from_iter(asked)).await;
+        let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
-        for (entry, answer) in self.layout.disks.iter().zip(answers) {
-            let was_member = answer.as_ref().is_ok_and(|it| !it.0.mark.rows.is_empty());
-            if entry.standing == DiskStanding::Out && !was_member {
+        for entry in &self.layout.disks {
+            let (disk, node) = (entry.id, &self.layout.nodes[usize::from(entry.node)]);
+            let is_out = entry.standing == DiskStanding::Out;
+            if is_out && node.standing == NodeStanding::Out {
                 continue;
             }
-            let (disk, (mut reply, _)) = (entry.id, answer?);
-            let replicas = Vec::from_iter(partitions.iter().map(|id| (any(disk), *id, ANY_EPOCH)));
-            let node = self.layout.node_of(disk).ok_or("a disk has no node")?;
+            let partitions = ids.clone();
+            let answer = self.ask(disk, SurveyCopyRequest { disk, partitions }).await;
+            if is_out && !answer.as_ref().is_ok_and(|it| !it.0.mark.rows.is_empty()) {
+                continue;
+            }
+            let (mut reply, _) = answer?;
+            let replicas = Vec::from_iter(ids.iter().map(|id| (any(disk), *id, ANY_EPOCH)));
             let facts = self.joiner.facts_of(node.id, &replicas).await;
             let facts = facts.ok_or_else(|| format!("{} does not answer", node.name))?;
             let (sums, _) = self.ask(disk, DigestsRequest { replicas }).await?;
             survey.generations.extend(facts.generations);
-            let all = partitions.iter().zip(reply.joined);
-            for ((&id, joined), (held, sums)) in all.zip(facts.facts.into_iter().zip(sums.digests))
-            {
+            let all = facts.facts.into_iter().zip(sums.digests);
+            for ((&id, joined), (held, sums)) in ids.iter().zip(reply.joined).zip(all) {
                 let ((floor, bound), sums) = held.zip(sums).ok_or("a disk hides its copy")?;
                 if joined.0 == 0 && sums.rows.is_empty() && sums.chunks.is_empty() {
                     continue;
@@ -220,11 +222,11 @@ impl Merge<'_> {
         };
         match self.joiner.ask(node.id, request).await {
             Ok((FetchChunkReply::Found, data)) => {
-                (disk.keep_copy(to.partition, to.epoch, chunk, of, data)).await?;
-                self.joiner.totals.lock().chunks += 1;
+                let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
+                kept.await.unwrap_or_else(report::error);
             }
             // The verification reports it, if no other copy has it.
-            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {}
+            Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => report::error(why),
             answer => drop(answer?),
         }
         Ok(())

@@ -46,20 +46,21 @@ impl Merge<'_> {
             let rest = cursors.keys().next().map(|it| listed.split_off(&it.0));
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
-            // The floors must be the copies' own, so ask again whether a member has merged meanwhile.
+            // Once a member has merged, a missing row means nothing. So ask again.
             let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
             };
             for some in passed.chunks(FETCHED_AT_ONCE) {
-                self.take_rows(some, &fresh).await?;
+                self.take_rows(some, [survey, &fresh]).await?;
             }
         }
         Ok(())
     }
 
-    async fn take_rows(&self, rows: &[Listed], survey: &Survey) -> MergeResult<()> {
-        let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(survey, it)));
+    async fn take_rows(&self, rows: &[Listed], surveys: [&Survey; 2]) -> MergeResult<()> {
+        let is_doubted = |row: &Listed| surveys.iter().all(|it| is_doubted(it, row));
+        let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(it)));
         let fetched = try_join_all(Vec::from_iter(fetches)).await?;
         let (mut doubted, mut stores) = (Vec::new(), Vec::new());
         for (listed @ (key, id, _), fetched) in rows.iter().zip(fetched) {
@@ -67,7 +68,7 @@ impl Merge<'_> {
                 continue;
             };
             let is_live = || KeyState::decode(&row.state).is_ok_and(|it| it.head.is_some());
-            if is_doubted(survey, listed) && key.part.is_none() && is_live() {
+            if is_doubted(listed) && key.part.is_none() && is_live() {
                 tracing::warn!(bucket = %key.bucket, key = ?key.key.split().0, "restoring a key that was perhaps deleted");
                 doubted.push(RowKey::object(key.bucket, key.key.without_version()));
                 if let Some(aside) = set_aside(key) {
@@ -86,9 +87,7 @@ impl Merge<'_> {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
             self.disk.change_mark(list).await?;
         }
-        let count = try_join_all(stores).await?.len();
-        self.joiner.totals.lock().rows += count as u64;
-        Ok(())
+        Ok(try_join_all(stores).await.map(drop)?)
     }
 
     /// The newest copy that can be read; `None` if this disk has it, and nothing is in doubt.
