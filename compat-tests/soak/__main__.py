@@ -24,6 +24,7 @@ from .doctor import Doctor
 from .faults import FAULTS, suffer
 from .journal import Journal
 from .samples import Samples
+from .witness import witness
 from .workload import WORKERS, Workload
 
 # Ballast is added only in the first part of a run: later, it would hide or feign a leak. Garbage adds to its share.
@@ -37,7 +38,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), help="default: a fresh one")
     parser.add_argument("--disk-mib", type=int, default=768, help="the size of each of the three disks, in memory (default: 768)")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help=f"of {', '.join(FAULTS)}")
-    parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 180)")
+    parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 120)")
     parser.add_argument("--reports", type=Path, help="where the logs and samples go (default: a new temporary folder)")
     parser.add_argument(
         "--sabotage", action="store_true", help="a control: delete an object behind the model's back, so that the run fails"
@@ -53,6 +54,7 @@ def in_background(workload: Workload, doctor: Doctor, samples: Samples, options:
     stopped = threading.Event()
     tasks = [partial(workload.run, number, options.rate) for number in range(WORKERS)]
     tasks += [partial(doctor.watch), partial(samples.watch, options.reports / "samples.jsonl")]
+    tasks += [partial(witness, doctor, it) for it in doctor.cluster.endpoints]
     threads = [threading.Thread(target=task, args=[stopped], daemon=True) for task in tasks]
     for thread in threads:
         thread.start()
@@ -67,7 +69,7 @@ def in_background(workload: Workload, doctor: Doctor, samples: Samples, options:
 def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) -> None:
     duration, draws = options.minutes * 60, random.Random(options.seed)
     # An hour meets every fault once in each half. A round that takes longer delays the next one.
-    interval = options.fault_seconds or min(180, max(10, duration / 10))
+    interval = options.fault_seconds or min(120, max(10, duration / 10))
     # Both halves have the same victims. A process keeps some memory from its first fault of a kind, which would look like growth.
     names = draws.sample(options.faults, len(options.faults))
     faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])

@@ -18,6 +18,7 @@ MIB = 1 << 20
 RESERVE_MIB = 32
 DAY_SECONDS, EXPIRY_DAYS = 30, 2
 PLAIN, LOCKED, REPLICATED, SNAPSHOTS, IMPORTED = "plain", "locked", "replicated", "snapshots", "imported"
+WITNESSED = "witnessed"
 # `STANDARD` has three replicas. Each round converts `CONVERTED` to a code, or back.
 CODED, CONVERTED, TIER = "STANDARD_IA", "ONEZONE_IA", "GLACIER_IR"
 KMS_KEY = "soak"
@@ -109,7 +110,7 @@ class Deployment:
 
     def _create_buckets(self) -> None:
         s3, admin = self.s3(), self.cluster.admin
-        for bucket in (PLAIN, LOCKED, REPLICATED, SNAPSHOTS):
+        for bucket in (PLAIN, LOCKED, REPLICATED, SNAPSHOTS, WITNESSED):
             s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=bucket == LOCKED)
         for bucket in (REPLICATED, SNAPSHOTS):
             s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})

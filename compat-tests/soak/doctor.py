@@ -7,7 +7,8 @@ from typing import Any
 
 from harness.cluster import Cluster
 
-from .journal import Disturbance, Journal
+from .deployment import WITNESSES
+from .journal import EACH, Disturbance, Journal
 
 Finding = dict[str, Any]
 
@@ -18,7 +19,7 @@ def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbanc
     """The problems that none of these disturbances explains. A problem of a node must name the one that was hit."""
 
     def explains(disturbance: Disturbance, finding: Finding) -> bool:
-        is_about_another = finding["code"].startswith("node-") and finding["about"] != disturbance.process
+        is_about_another = finding["code"].startswith("node-") and disturbance.process not in (finding["about"], EACH)
         return finding["code"] in disturbance.problems and not is_about_another
 
     return [it for it in findings if it["is_problem"] and not any(explains(disturbance, it) for disturbance in disturbances)]
@@ -52,11 +53,12 @@ class Doctor:
             began = self.journal.now()
             with self.journal.checking("doctor"):
                 try:
-                    if not self._is_hit(process, began):
+                    if not self.is_hit(process, began):
                         self.ask(process)
                 except (AssertionError, ValueError):
-                    if not self._is_hit(process, began):
+                    if not self.is_hit(process, began):
                         raise
 
-    def _is_hit(self, process: str, since: float) -> bool:
-        return any(it.process == process for it in self.journal.disturbances_since(since))
+    def is_hit(self, process: str, since: float) -> bool:
+        names = [process] if process in WITNESSES else [process, EACH]
+        return any(it.process in names for it in self.journal.disturbances_since(since))

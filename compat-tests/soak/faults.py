@@ -8,15 +8,20 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 
+from harness.cluster import http_status
+from harness.incidents import faked_clock, without_inodes
 from harness.process import wait_until
 from harness.segments import CHUNK, ROW, flip, records_of
 
-from .deployment import MIB, RESERVE_MIB, TIER, Deployment
+from .deployment import MIB, PLAIN, RESERVE_MIB, TIER, WITNESSES, Deployment
 from .doctor import Doctor
-from .journal import Journal
+from .journal import EACH, Journal
+from .witness import SHOWS_SECONDS
 
 # `wait_until` allows four times as long.
 REPORT_SECONDS, HEALING_SECONDS = 30, 75
+# These problems must end within two minutes of the cure.
+OF_SERVICE = ("requests-failing", "probe-failing", "gateway-silent", "process-crashing", "job-failing", "folder-unwritable")
 
 
 @contextmanager
@@ -78,28 +83,77 @@ def tier_killed(deployment: Deployment, name: str, draws: random.Random) -> Iter
     deployment.cluster.admin("tier", "sweep", TIER, "--wait")
 
 
+@contextmanager
+def crashing(deployment: Deployment, name: str, _: random.Random) -> Iterator[None]:
+    for _turn in range(5):
+        deployment.processes[name].kill()
+        deployment.restart(name)
+    yield
+
+
+@contextmanager
+def ahead(deployment: Deployment, name: str, _: random.Random) -> Iterator[None]:
+    process = deployment.processes[name]
+    usual = process.env
+    process.terminate()
+    process.env = usual | faked_clock("+30")
+    process.start()
+    yield
+    process.terminate()
+    process.env = usual
+    deployment.restart(name)
+
+
+@contextmanager
+def restarted_in_turn(deployment: Deployment, _name: str, _: random.Random) -> Iterator[None]:
+    for process in deployment.cluster.processes:
+        if process.name not in WITNESSES:
+            process.terminate()
+            deployment.restart(process.name)
+            wait_until(deployment.cluster.is_whole, f"the disk of {process.name}", HEALING_SECONDS)
+    yield
+
+
+@contextmanager
+def flooded(deployment: Deployment, _name: str, _: random.Random) -> Iterator[None]:
+    until = time.monotonic() + SHOWS_SECONDS
+    while time.monotonic() < until:
+        for endpoint in deployment.cluster.endpoints:
+            assert http_status(f"{endpoint}/{PLAIN}/any", 60) == 403
+        time.sleep(0.02)
+    yield
+
+
 @dataclass(frozen=True)
 class Fault:
     inject: Callable[[Deployment, str, random.Random], AbstractContextManager[None]]
     victims: Sequence[str]
-    # `doctor` must report one of these findings. It has none for a gateway: the others do its work.
+    # `doctor` must report one of these findings.
     findings: Collection[str] = ()
     # It may also report these problems.
     consequences: Collection[str] = ()
+    seconds_min: float = 0
 
 
 NODE_AWAY = ("node-silent", "node-missed", "node-flaps", "partitions-short", "control-without-margin", "garbage-waits", "layout-behind")
+NODE_FAILS = (*NODE_AWAY, "node-cut-off", "job-failing", "process-crashing")
+DISK_REFUSES = ("partitions-short", "repair-stalled", "job-failing")
 FAULTS = {
-    "kill-node": Fault(killed, ["n2", "n3"], ["node-silent"], NODE_AWAY),
-    "pause-node": Fault(paused, ["n1", "n2", "n3"], ["node-silent"], NODE_AWAY),
-    "kill-gateway": Fault(killed, ["g2"]),
-    "pause-gateway": Fault(paused, ["g1", "g2"]),
-    "wipe-disk": Fault(wiped, ["n2", "n3"], ["disk-gone"], NODE_AWAY),
+    "kill-node": Fault(killed, ["n2", "n3"], ["node-silent"], NODE_FAILS),
+    "pause-node": Fault(paused, ["n1", "n2", "n3"], ["node-silent"], NODE_FAILS),
+    "kill-gateway": Fault(killed, ["g2"], [], ["gateway-silent", "process-crashing"]),
+    "pause-gateway": Fault(paused, ["g1", "g2"], ["gateway-silent"], [], SHOWS_SECONDS + 10),
+    "wipe-disk": Fault(wiped, ["n2", "n3"], ["disk-gone"], NODE_FAILS),
     "flip-bits": Fault(rotten, ["n1", "n2", "n3"], ["rot-unmended"]),
-    "fill-disk": Fault(filled, ["n2", "n3"], ["disk-full", "disk-nearly-full"], ["partitions-short", "repair-stalled"]),
+    "fill-disk": Fault(filled, ["n2", "n3"], ["disk-full", "disk-nearly-full"], DISK_REFUSES),
     "stop-remote": Fault(killed, ["remote"], ["replication-failing"]),
-    "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing", "clone-waiting"]),
+    "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing", "clone-waiting", "requests-failing"]),
     "stop-webhook": Fault(killed, ["webhook"], ["feed-failing"]),
+    "crash-loop": Fault(crashing, ["n2", "n3"], ["process-crashing"], (*NODE_FAILS, "disk-closed", "views-differ")),
+    "no-inodes": Fault(lambda it, node, _: without_inodes(it.disks[node].folder), ["n2", "n3"], ["folder-unwritable"], DISK_REFUSES),
+    "clock-ahead": Fault(ahead, ["g2"], ["clocks-astray"], ["probe-failing", "requests-failing", "job-failing"], SHOWS_SECONDS + 10),
+    "rolling-restart": Fault(restarted_in_turn, [EACH], [], (*NODE_AWAY, "views-differ")),
+    "strangers": Fault(flooded, ["nobody"]),
 }
 
 
@@ -114,6 +168,9 @@ def suffer(name: str, victim: str, deployment: Deployment, doctor: Doctor, journ
     def is_reported() -> bool:
         return any(finding["code"] in fault.findings for finding in doctor.ask(asked))
 
+    def is_cured() -> bool:
+        return not any(it["is_problem"] and it["code"] in OF_SERVICE for it in doctor.ask(asked))
+
     with journal.disturbed(name, [*fault.findings, *fault.consequences], victim):
         began, told = journal.now(), ""
         # The inner check lets the fault end even if `doctor` has missed it.
@@ -121,8 +178,9 @@ def suffer(name: str, victim: str, deployment: Deployment, doctor: Doctor, journ
             if fault.findings:
                 wait_until(is_reported, f"{asked} reports {' or '.join(fault.findings)}", REPORT_SECONDS, 1)
                 told = f"reported after {journal.now() - began:.0f} s, "
-            time.sleep(max(0, began + seconds - journal.now()))
+            time.sleep(max(0, began + max(seconds, fault.seconds_min) - journal.now()))
         ended = journal.now()
+        wait_until(is_cured, f"the end of the alarm about {name}", REPORT_SECONDS, 2)
         wait_until(lambda: deployment.is_replicated() and doctor.is_quiet(), f"a healthy cluster after {name}", HEALING_SECONDS, 1)
     journal.count("faults")
     journal.say(f"{name} {victim}: {told}ended after {ended - began:.0f} s, healthy {journal.now() - ended:.0f} s later")

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from .model import Violation
 
 REPEATS_SHOWN = 3
+# The victim of a fault that hits one process after the other.
+EACH = "each"
 
 
 @dataclass

@@ -317,7 +317,7 @@ findings! {
     /// A process has crashed at least three times in the last hour.
     ProcessCrashing = "process-crashing", Cluster, [], "Read its log and the kernel's, and check its memory limit.";
     /// A `--data` folder is full or read-only, or a folder has no free inodes.
-    FolderUnwritable = "folder-unwritable", Cluster, [Named(&[DiskFull, DiskClosed])], "Make room on its file system, or mount it for writing.";
+    FolderUnwritable = "folder-unwritable", Cluster, [], "Make room on its file system, or mount it for writing.";
     /// A TLS certificate expires within two weeks.
     CertificateExpiring = "certificate-expiring", Cluster, [], "Renew it.";
     /// A node is back, and is being watched.

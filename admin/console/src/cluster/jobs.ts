@@ -38,6 +38,8 @@ const TITLES: Record<string, string> = {
   "reload-certificates": "Reloading TLS certificates",
   "renew-vault-token": "Renewing the Vault token",
   replication: "Replicating to remotes",
+  probe: "Testing S3",
+  "watch-folders": "Checking folders",
   "report-jobs": "Reporting on jobs",
   rewrite: "Encrypting or converting objects",
   scrub: "Checking disks for damage",

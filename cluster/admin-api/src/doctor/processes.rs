@@ -2,12 +2,11 @@
 
 use super::serving::SET_THE_CLOCK;
 use super::{note, problem};
-use crate::claim::ClaimKind;
 use crate::figures::{moment, span};
 use crate::finding::FindingCode::*;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
-use ringfort_wire::message::{DiskFault, ProcessState};
+use ringfort_wire::message::{ProcessReport, ProcessState};
 
 /// A gateway has missed three reports by then.
 pub(super) const SILENT_AFTER_S: u64 = 16;
@@ -20,132 +19,73 @@ const JUDGED_ELSEWHERE: &str = "write-log send-audit-log check-keys watch-keys r
 
 /// The processes whose reports are current.
 pub(super) fn running(status: &ClusterStatus) -> impl Iterator<Item = &ProcessState> {
-    status
-        .processes
-        .iter()
-        .filter(|it| it.age_s <= SILENT_AFTER_S)
+    let all = status.processes.iter();
+    all.filter(|it| it.age_s <= SILENT_AFTER_S)
 }
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for it in running(status) {
-        let found = [
-            clock(it),
-            certificate(it),
-            folder(status, it),
-            crashes(it),
-            jobs(it),
-        ];
-        findings.extend(found.into_iter().flatten());
+        let looks = [clock, certificate, folder, crashes, jobs];
+        findings.extend(looks.iter().filter_map(|look| look(&it.name, &it.report)));
     }
-    for ProcessState {
-        id,
-        name,
-        age_s,
-        report,
-    } in &status.processes
-    {
-        // A gateway that keeps no folder comes back under its name, with a new id.
-        if report.s3.is_some() && !running(status).any(|it| it.name == *name) {
-            let what = format!(
-                "Gateway {name} has been silent for {}: it has crashed, hangs or is cut off.",
-                span(*age_s)
-            );
+    for it in status.processes.iter().filter(|it| it.report.s3.is_some()) {
+        let (id, name, age) = (it.id, &it.name, span(it.age_s));
+        // A gateway that keeps no folder may come back under its name, with a new id.
+        if !running(status).any(|it| it.name == *name) {
+            let what = format!("Gateway {name} has been silent for {age}.");
             let remedy = format!(
                 "Start it, or check its network. If it is gone for good, run `ringfort cluster revoke-certificate {id}`, or wait ten minutes."
             );
             findings.push(problem(GatewaySilent, name, what, remedy).passing());
         }
     }
-    if let Some(address) = running(status)
-        .flat_map(|it| &it.report.removed_callers)
-        .min()
-    {
-        let what =
-            format!("A node that was removed runs again, at {address}: it never becomes ready.");
+    let removed = running(status).flat_map(|it| &it.report.removed_callers);
+    if let Some(address) = removed.min() {
+        let what = format!("A removed node runs again, at {address}: it never becomes ready.");
         let remedy = "Stop it. To use it again, empty its folders (in Kubernetes, delete its claim), and join with a new token.";
         findings.push(problem(RemovedNodeRunning, "", what, remedy).passing());
     }
 }
 
-fn clock(ProcessState { name, report, .. }: &ProcessState) -> Option<Finding> {
-    let what = format!(
-        "The clock of {name} is not set: it shows a date before this release, so signed requests get 403 there."
-    );
-    report
-        .is_clock_unset
-        .then(|| problem(ClockWrong, name, what, SET_THE_CLOCK))
+fn clock(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let what = format!("The clock of {name} is not set: signed requests get 403 there.");
+    let finding = problem(ClockWrong, name, what, SET_THE_CLOCK);
+    report.is_clock_unset.then_some(finding)
 }
 
-fn certificate(ProcessState { name, report, .. }: &ProcessState) -> Option<Finding> {
+fn certificate(name: &str, report: &ProcessReport) -> Option<Finding> {
     let (is_valid, end_s) = report.certificate?;
     let end = moment(end_s.saturating_mul(1_000));
-    let remedy = format!(
-        "Renew the files of --tls-cert: {name} reloads them. With --tls-self-signed, restart it."
-    );
+    let remedy = "Renew the files of --tls-cert: the process reloads them. With --tls-self-signed, restart it.";
     if is_valid {
         let what = format!("A TLS certificate of {name} expires at {end}.");
         return Some(note(CertificateExpiring, name, what, remedy));
     }
-    let what = format!(
-        "A TLS certificate of {name} has expired, or is not valid yet: its end is {end}. Clients reject it."
-    );
-    let claim = report
-        .s3
-        .as_ref()
-        .map_or(ClaimKind::Cluster, |_| ClaimKind::Serving);
-    Some(problem(CertificateInvalid, name, what, remedy).of(claim))
+    let what = format!("A TLS certificate of {name} has expired or not begun: its end is {end}.");
+    Some(problem(CertificateInvalid, name, what, remedy).risking("Clients reject it."))
 }
 
-fn folder(
-    status: &ClusterStatus,
-    ProcessState { name, report, .. }: &ProcessState,
-) -> Option<Finding> {
-    let what = format!(
-        "Process {name} cannot create files: {}.",
-        report.folder_error.as_ref()?
-    );
+fn folder(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let why = report.folder_error.as_ref()?;
+    let what = format!("Process {name} cannot create files: {why}.");
     let remedy = "Make room there (see `df` and `df -i`), or mount it for writing. Restart no node until then.";
-    let finding = problem(FolderUnwritable, name, what, remedy)
-        .risking("Writes may fail, and nodes that restart may not serve.");
-    // The folder may be on one of its disks.
-    let mut disks = status.disks().filter(|(node, _)| node.name == *name);
-    let cause = disks.find_map(|(_, disk)| match disk.fault {
-        Some(DiskFault::Failed | DiskFault::Unresponsive) => Some((DiskClosed, &disk.id)),
-        _ => disk
-            .health
-            .as_ref()?
-            .is_full
-            .then_some((DiskFull, &disk.id)),
-    });
-    Some(match cause {
-        Some((code, disk)) => finding.caused_by(code, disk),
-        None => finding,
-    })
+    let finding = problem(FolderUnwritable, name, what, remedy);
+    Some(finding.risking("Writes may fail, and nodes that restart may not serve."))
 }
 
-fn crashes(ProcessState { name, report, .. }: &ProcessState) -> Option<Finding> {
+fn crashes(name: &str, report: &ProcessReport) -> Option<Finding> {
     let (count, up_s) = (report.crashes_s_ago.len(), *report.crashes_s_ago.last()?);
-    let what = format!(
-        "Process {name} has crashed or was killed {count} times in the last hour. It has been up for {}.",
-        span(up_s)
-    );
-    let remedy =
-        "Read its log and the kernel's, and check its memory limit and its liveness probe.";
-    (count >= CRASHES_MIN).then(|| Finding {
-        is_problem: up_s < STABLE_AFTER_S,
-        ..problem(ProcessCrashing, name, what, remedy)
-    })
+    let what = format!("Process {name} has crashed or was killed {count} times in the last hour.");
+    let remedy = "Read its log and the kernel's, and check its memory limit.";
+    let finding = if up_s < STABLE_AFTER_S { problem } else { note };
+    (count >= CRASHES_MIN).then(|| finding(ProcessCrashing, name, what, remedy))
 }
 
-fn jobs(ProcessState { name, report, .. }: &ProcessState) -> Option<Finding> {
+fn jobs(name: &str, report: &ProcessReport) -> Option<Finding> {
     let is_judged = |job: &str| JUDGED_ELSEWHERE.split(' ').any(|it| it == job);
     let mut failing = report.failing_jobs.iter();
-    let (job, _, error) =
-        failing.find(|(job, has_panicked, _)| *has_panicked || !is_judged(job))?;
-    let what = format!(
-        "The job `{job}` keeps failing on {name}: {}.",
-        error.trim_end_matches('.')
-    );
+    let (job, _, error) = failing.find(|(job, panics, _)| *panics || !is_judged(job))?;
+    let what = format!("The job `{job}` keeps failing on {name} ({error}).");
     let remedy = "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows all that fail.";
     Some(problem(JobFailing, name, what, remedy).passing())
 }

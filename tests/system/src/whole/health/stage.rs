@@ -63,7 +63,7 @@ impl<'a> Stage<'a> {
             Fault::Drain => (Promise::DrainEmpties, Box::pin(self.drain()).await),
             Fault::Reshaped => (Promise::NoFalseAlarm, Box::pin(self.reshape()).await),
             Fault::Unserved => {
-                let cause = self.random.pick(&Unserved::ALL);
+                let cause = Unserved::ALL[(self.run.cluster.world.seed % 4) as usize];
                 self.note(&format!("{cause:?}"));
                 let checked = cause.check(self.run.cluster, self.run.clients, BUCKET);
                 (Promise::FailuresReported, Box::pin(checked).await.map(drop))
