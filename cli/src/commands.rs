@@ -49,6 +49,7 @@ mod snapshot;
 mod status;
 mod target;
 mod tier;
+mod trace;
 mod tree;
 mod verify;
 mod wait;
@@ -175,6 +176,12 @@ pub(crate) enum Command {
     /// Show who has changed what
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Show the live requests of all gateways, and where their time goes
+    ///
+    /// Time goes to the client, a rate_limit, the key_store (Vault), other writes to the same_key, a tier, a queue for memory or
+    /// bandwidth, the pause before a retry, storage (disks and links), or the gateway itself. A line also names the node and disk of
+    /// its slowest call. `ringfort doctor` tells a slow disk from a slow link.
+    Trace(trace::TraceArgs),
     /// Save a store's admin endpoint and token under a name, for --profile
     #[command(subcommand)]
     Profile(profile::ProfileCommand),
@@ -243,6 +250,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::User(command) => identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await,
         Command::Policy(command) => policy::run(command).await,
+        Command::Trace(args) => trace::run(args).await,
         Command::Audit(command) => audit::run(command).await,
         Command::Profile(command) => profile::run(command).await,
         Command::Version => {

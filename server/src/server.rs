@@ -117,6 +117,9 @@ impl ProcessKind for ServerProcess {
         let s3 = Some(("--listen", listen));
         let flags = GatewayFlags::from(&args);
         let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
+        if is_minio {
+            plan.add_webhooks(&mut variables)?;
+        }
         if is_check {
             run_as::act_in(&folders[0])?;
         } else if run_as::is_pending() {

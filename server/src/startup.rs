@@ -1,6 +1,7 @@
 //! The life of every process, from its settings to its exit code. [`run`] is the sequence; a [`ProcessKind`] supplies the steps in
 //! which servers, nodes and gateways differ.
 
+mod audit;
 mod crashes;
 pub(crate) mod nodes;
 mod plan;

@@ -54,6 +54,25 @@ test("an empty store says what to do, and an account gets limits that the audit 
   await inspect("audit");
 });
 
+test("requests are traced and summed up, and their names stay text", async () => {
+  await signIn();
+  await api("PUT", "s3/traced");
+  await follow("Requests");
+  const isShown = async () => {
+    await put("traced", "<b>bold");
+    return page.getByText("traced/<b>bold").count();
+  };
+  await expect.poll(isShown, { interval: 1000, timeout: 60_000 }).toBeGreaterThan(0);
+  await inspect("trace");
+  await page.getByLabel("Sum up by").selectOption("key");
+  await press("Apply");
+  await see("Mean time");
+  await expect.poll(isShown, { interval: 1000, timeout: 60_000 }).toBe(1);
+  await inspect("trace-sums");
+  await api("DELETE", `s3/traced/${encodeURIComponent("<b>bold")}`);
+  await api("DELETE", "s3/traced");
+});
+
 test("a backup from the console is one for the command, and loads again", async () => {
   await api("PUT", "s3/kept");
   await api("PUT", "s3/lost");

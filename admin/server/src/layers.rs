@@ -46,14 +46,13 @@ pub(crate) async fn audit(client: Client, request: Request, next: Next) -> Respo
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
     );
     if is_refused || !client.method.is_safe() || uri.path().starts_with("/admin/v1/backup/") {
-        tracing::info!(
-            target: "ringfort::audit",
+        ringfort_catalog::audit_line!(
+            "admin";
             client = client.origin.address.map(|address| address.to_string()).unwrap_or_default(),
             method = shortened(client.method.as_str()),
             path = shortened(uri.path()),
             status = response.status().as_u16(),
-            by = response.extensions().get().map(Caller::audit_name).unwrap_or_default(),
-            "admin"
+            by = response.extensions().get().map(Caller::audit_name).unwrap_or_default()
         );
     }
     response

@@ -57,6 +57,7 @@ mod targets;
 mod tests;
 mod tiers;
 mod tokens;
+mod trace;
 mod traffic;
 mod verify;
 

@@ -77,6 +77,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), health::jobs)
         .add(Operator(Right::ReadCluster), traffic::show)
         .add(Operator(Right::InspectAudit), audit::list)
+.add(Operator(Right::InspectAudit), trace::read)
         .add(Operator(Right::ReadCluster), layout::show)
         .add(Operator(Right::ReadCluster), layout::plan)
         .add(Operator(Right::ChangeLayout), layout::change)

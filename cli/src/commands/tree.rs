@@ -49,8 +49,8 @@ const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Check and repair",
-        commands: &["status", "doctor", "ready", "jobs", "verify", "scrub", "repair", "damage", "unsafe-recover", "extract"],
-        examples: &["doctor --data ./store"],
+        commands: &["status", "doctor", "trace", "ready", "jobs", "verify", "scrub", "repair", "damage", "unsafe-recover", "extract"],
+        examples: &["doctor --data ./store", "trace --slower-than 500ms"],
     },
     Group {
         heading: "This command",

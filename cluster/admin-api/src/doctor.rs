@@ -17,6 +17,7 @@ mod imports;
 mod jobs;
 mod kms;
 mod kms_risks;
+mod latency;
 mod log;
 mod nodes;
 mod processes;
@@ -30,7 +31,7 @@ mod tiers;
 mod verdict;
 
 pub(crate) use cluster::quorum_obstacle;
-pub use log::LOG_JOB;
+pub use log::{AUDIT_JOB, LOG_JOB};
 pub(crate) use nodes::COMES_BACK_IN;
 pub use serving::with_own_clock;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
@@ -67,6 +68,8 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     jobs::look,
     log::look,
     control::restored,
+    restore::look,
+    latency::look,
 ];
 
 /// Who states claims.

@@ -369,6 +369,12 @@ findings! {
     LogFailing = "log-failing", Cluster, [], "Free space for it, or repair the program that reads it.";
     /// A process has dropped log lines in the last day.
     LogLinesDropped = "log-lines-dropped", Cluster, [], "If it recurs, give the log more room or a faster reader.";
+    /// A target of the audit log has failed for ten seconds, or has lost records within a day.
+    AuditTargetFailing = "audit-target-failing", Cluster, [], "Repair the target. Look for lost records in the process's own log.";
+    /// A disk takes five times as long as the others to answer.
+    DiskLagging = "disk-lagging", Cluster, [SameSubject(&[DiskSlow])], "Check the device, and what else uses it. `ringfort trace` shows who waits.";
+    /// Calls to a node take five times as long as others, although its disks are fast.
+    LinkLagging = "link-lagging", Cluster, [], "Check the link at both ends. `ringfort trace --by caller` shows who uses the bandwidth.";
     /// Objects are encrypted with keys that exist only on the nodes.
     KmsKeyNotExported = "kms-key-not-exported", Cluster, [], "Run `ringfort kms export`, and keep the file elsewhere.";
     /// The disks are pinned for a backup, and free no space.

@@ -47,4 +47,5 @@ pub mod site;
 pub mod snapshot;
 pub mod target;
 pub mod tier;
+pub mod trace;
 pub mod verify;

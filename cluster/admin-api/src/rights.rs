@@ -67,7 +67,7 @@ rights! {
     ManageReplication,
     /// Define tiers, and bring their objects home.
     ManageTiers,
-    /// See recent changes from the audit log, which name objects and quote policies.
+    /// Trace requests, and see recent changes from the audit log. They name objects and quote policies.
     InspectAudit,
     /// Give up lost data.
     Recover,

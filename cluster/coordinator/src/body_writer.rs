@@ -15,6 +15,7 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_types::sealed;
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::Timeline;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -374,10 +375,10 @@ impl BodyWriter {
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
         let mut alive = self.alive.subscribe();
         let abandoned = async move { while alive.changed().await.is_ok() {} };
-        self.in_flight.spawn(async move {
+        self.in_flight.spawn(Timeline::inherit(async move {
             let stored = coordinator.store_chunk(outgoing, &owner, abandoned).await;
             stored.map_err(|error| (transfer, error))
-        });
+        }));
     }
 
     async fn await_transfers(&mut self, left_max: usize) -> Result<(), WriteError> {

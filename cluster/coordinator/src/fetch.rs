@@ -25,6 +25,7 @@ use ringfort_wire::message::{
 };
 use ringfort_wire::seal::matches_digest;
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::Timeline;
 use ringfort_wire::transport::Lane;
 use std::ops::Range;
 use std::sync::Arc;
@@ -145,14 +146,14 @@ impl Coordinator {
         read: ChunkRead,
     ) -> impl Future<Output = Result<Vec<Bytes>, ReadError>> + use<> {
         let (coordinator, mut task) = (self.clone(), JoinSet::new());
-        task.spawn(async move {
+        task.spawn(Timeline::inherit(async move {
             let fetched = coordinator.fetch_chunk(&read).await;
             if let (Err(ReadError::Corrupt(_)), Some(owner)) = (&fetched, &read.owner) {
                 let suspicion = Suspicion::of_chunk(owner, read.chunk.id, FoundBy::Read);
                 coordinator.suspect_damage(suspicion);
             }
             fetched
-        });
+        }));
         async move {
             let ended = task.join_next().await.expect("a task was spawned");
             ended.map_err(|error| {

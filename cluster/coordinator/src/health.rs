@@ -16,7 +16,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply};
 use ringfort_wire::task::boxed;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ const ASK_SLOW_EVERY: u64 = 10;
 
 pub(super) struct Health {
     began: Instant,
-    heard: Mutex<HashMap<NodeId, Instant>>,
+    heard: Mutex<BTreeMap<NodeId, Instant>>,
     failed: Mutex<HashMap<NodeId, Instant>>,
     /// Disks with slow syncs, as last reported by the control set.
     slow: RwLock<HashSet<DiskId>>,

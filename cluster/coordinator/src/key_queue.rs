@@ -3,6 +3,7 @@
 
 use parking_lot::Mutex;
 use ringfort_types::id::RowKey;
+use ringfort_wire::timeline::Wait;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -29,7 +30,7 @@ impl KeyQueue {
             guard: None,
             turns: self.turns.clone(),
         };
-        turn.guard = Some(lock.lock_owned().await);
+        turn.guard = Some(Wait::SameKey.on(lock.lock_owned()).await);
         turn
     }
 }

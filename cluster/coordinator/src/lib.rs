@@ -27,6 +27,7 @@ mod hints;
 mod inline_check;
 mod jobs;
 mod key_queue;
+mod latency;
 mod link;
 mod list;
 mod md5_pool;
@@ -50,6 +51,7 @@ mod suspicions;
 #[cfg(test)]
 mod tests;
 mod tiered;
+mod trace;
 mod types;
 mod usage;
 mod versions;
@@ -65,6 +67,7 @@ pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use destination::CODED_MIN_BYTES;
 pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
+pub use latency::CallTimer;
 pub use md5_pool::PooledMd5;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
@@ -76,6 +79,7 @@ pub use sealed_transfer::{chunk_prefix, export_chunks};
 pub use spread::DiskShares;
 pub use suspicions::SuspicionBatch;
 pub use tiered::SuspectBody;
+pub use trace::Tracer;
 pub use types::*;
 pub use versions::{
     Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows,
@@ -104,6 +108,7 @@ use ringfort_wire::message::{
     NodeStatusReply, NodeStatusRequest,
 };
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::Timeline;
 use ringfort_wire::transport::{Lane, Transport, call, typed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -178,6 +183,8 @@ struct Inner {
     queue: KeyQueue,
     load: fanout::Load,
     health: Health,
+    latencies: latency::Latencies,
+    tracer: Tracer,
     links: Links,
     clocks: clocks::ClockSamples,
     hints: Hints,
@@ -238,6 +245,8 @@ impl Coordinator {
                 queue: KeyQueue::default(),
                 load: fanout::Load::default(),
                 health: Health::default(),
+                latencies: latency::Latencies::default(),
+                tracer: Tracer::default(),
                 clocks: clocks::ClockSamples::default(),
                 hints: Hints::default(),
                 jobs: JobRunner::default(),
@@ -464,16 +473,11 @@ impl Coordinator {
         request: C,
         payload: Bytes,
     ) -> Result<(C::Reply, Bytes), CallError> {
-        let deadline = self.inner.options.call_timeout;
-        let reply = call(
-            self.inner.transport.as_ref(),
-            node,
-            lane,
-            request,
-            payload,
-            deadline,
-        )
-        .await;
+        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
+        let timer = Timeline::current().and_then(|it| self.time(&request, Some(it)));
+        let sent = (self.inner.transport).send(node, lane, request, payload, deadline);
+        let reply = typed::<C>(sent.await);
+        CallTimer::end(timer, &reply);
         self.note_reply(node, &reply);
         reply
     }
@@ -491,14 +495,16 @@ impl Coordinator {
         let coordinator = self.clone();
         if lane == Lane::Chunks {
             let call = async move { done(coordinator.call(node, lane, request, payload).await) };
-            return Some(tokio::spawn(call).abort_handle());
+            return Some(tokio::spawn(Timeline::inherit(call)).abort_handle());
         }
+        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
+        let timer = Timeline::current().and_then(|it| self.time(&request, Some(it)));
         let done = Box::new(move |outcome| {
             let reply = typed::<C>(outcome);
+            CallTimer::end(timer, &reply);
             coordinator.note_reply(node, &reply);
             done(reply);
         });
-        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
         Arc::clone(&self.inner.transport).start(node, lane, request, payload, deadline, done);
         None
     }

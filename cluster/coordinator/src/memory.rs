@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ringfort_ring::code::Code;
 use ringfort_types::sealed::FRAME_BYTES;
 use ringfort_wire::buffers::footprint;
+use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -216,7 +217,8 @@ impl Pool {
     /// Waits in order. Whoever asks for more than the pool has gets all of it.
     async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = bytes.min(self.bytes).try_into().ok()?;
-        Arc::clone(&self.free).acquire_many_owned(bytes).await.ok()
+        let permit = Arc::clone(&self.free).acquire_many_owned(bytes);
+        Wait::Queue.on(permit).await.ok()
     }
 }
 

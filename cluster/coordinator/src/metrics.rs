@@ -2,6 +2,7 @@
 
 use crate::MoveReason;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
+use ringfort_ring::id::DiskId;
 
 /// Rows and chunks that replicas missed while this process wrote them, and have not been given yet, by `kind`.
 pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
@@ -27,8 +28,26 @@ pub const COPY_MOVED_BYTES: &str = "ringfort_copy_moved_bytes_total";
 /// Bytes that copies by links have read for their ETag and checksum.
 pub const COPY_HASHED_BYTES: &str = "ringfort_copy_hashed_bytes_total";
 
+/// The names and descriptions of the counters of calls to disks.
+#[rustfmt::skip]
+const DISK_CALLS: [(&str, &str); 3] = [
+    ("ringfort_peer_calls_total", "Calls to a disk for clients' requests, without those that failed."),
+    ("ringfort_peer_call_microseconds_total", "The time of those calls, including the network."),
+    ("ringfort_peer_call_errors_total", "Calls to a disk that failed or timed out."),
+];
+
+pub(crate) fn disk_calls(node: &str, disk: DiskId, kind: &'static str, counts: [u64; 3]) {
+    for ((name, _), count) in DISK_CALLS.into_iter().zip(counts) {
+        let (node, disk) = (node.to_owned(), disk.to_string());
+        counter!(name, "peer" => node, "disk" => disk, "kind" => kind).increment(count);
+    }
+}
+
 /// Tells the recorder what each name means. Call it once, after the recorder is installed.
 pub fn describe() {
+    for (name, text) in DISK_CALLS {
+        describe_counter!(name, format!("{text} Labels: `peer`, `disk`, `kind`."));
+    }
     describe_counter!(
         FALLBACK_COPIES,
         "Whole copies of erasure-coded chunks, sent because too few fragments could be stored in time."

@@ -21,6 +21,7 @@ impl Coordinator {
         let mut report = ProcessReport {
             clock_ahead_ms: self.clock_ahead_ms().unwrap_or(0),
             failing_jobs: self.jobs().failing(),
+            latencies: self.disk_latencies(),
             ..ProcessReport::default()
         };
         for fill in self.inner.reporters.read().iter() {

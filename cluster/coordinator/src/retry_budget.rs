@@ -5,6 +5,7 @@
 //! then. After that, an error helps the client more than waiting.
 
 use super::Coordinator;
+use ringfort_wire::timeline::Wait;
 use ringfort_wire::transport::Lane;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -84,7 +85,7 @@ impl Coordinator {
         let wait = Duration::from_millis(wait_ms);
         let is_allowed = budget.allows(wait);
         if is_allowed {
-            tokio::time::sleep(wait).await;
+            Wait::Retry.on(tokio::time::sleep(wait)).await;
         }
         is_allowed
     }

@@ -3,6 +3,7 @@
 //! Otherwise it would queue at the nodes until it times out, and its retries would add to the load.
 
 use parking_lot::Mutex;
+use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -139,7 +140,7 @@ impl Window {
                 turn = window.wait_in_queue(weight) => drop(sender.send(turn)),
             }
         });
-        match admitted.await {
+        match Wait::Queue.on(admitted).await {
             Ok(turn) => turn,
             // The runtime is shutting down.
             Err(_) => std::future::pending().await,

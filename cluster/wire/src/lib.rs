@@ -27,6 +27,8 @@ mod socket;
 pub mod task;
 #[cfg(test)]
 mod testing;
+pub mod timeline;
 pub mod tls;
+pub mod trace;
 pub mod transport;
 pub mod unstoppable;

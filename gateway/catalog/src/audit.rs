@@ -8,12 +8,30 @@ use ringfort_types::id::ObjectKey;
 use ringfort_wire::environment::Environment;
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// What is written of a text that somebody chose and nobody has checked.
 const EXCERPT_CHARS: usize = 256;
 /// How many changes a process remembers.
 const RECENT_MAX: usize = 1_000;
+
+/// A line's fields, as a JSON object.
+pub type AuditRecord = serde_json::Value;
+/// Gets every line of this process, whatever the log level.
+pub static AUDIT_SINK: OnceLock<Box<dyn Fn(AuditRecord) + Send + Sync>> = OnceLock::new();
+
+/// Writes a line to the log and to the [`AUDIT_SINK`]. The log does not quote a field before the semicolon.
+#[macro_export]
+macro_rules! audit_line {
+    ($message:literal $(, $bare:ident = $text:expr)?; $($name:ident = $value:expr),+) => {
+        tracing::info!(target: "ringfort::audit", $($bare = %$text,)? $($name = $value,)+ $message);
+        if let Some(sink) = $crate::audit::AUDIT_SINK.get() {
+            let mut record = $crate::audit::AuditRecord::from_iter([("message", $message) $(, (stringify!($bare), $text))?]);
+            $(record[stringify!($name)] = $value.into();)+
+            sink(record);
+        }
+    };
+}
 
 /// A change that was made, or refused.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,8 +57,8 @@ pub struct AuditEvent<'a> {
 impl AuditEvent<'_> {
     /// Writes the line. This alone suits routine events, which would crowd the rest out of the [`AuditLog`].
     pub fn write(&self) {
-        tracing::info!(
-            target: "ringfort::audit",
+        crate::audit_line!(
+            "change";
             request_id = self.request_id,
             by = self.by,
             client = self.client.map(|address| address.to_string()).unwrap_or_default(),
@@ -48,8 +66,7 @@ impl AuditEvent<'_> {
             action = self.action,
             what = self.what,
             value = self.value,
-            code = self.code,
-            "change"
+            code = self.code
         );
     }
 }

@@ -5,6 +5,8 @@ use crate::CatalogError;
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::Interrupted;
 use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_wire::error::{CLOCK_AHEAD, DISKS_FULL};
+use ringfort_wire::timeline::Timeline;
 
 /// Why an operation failed.
 #[derive(Clone, Debug)]
@@ -150,34 +152,47 @@ impl From<OperationError> for Interrupted {
     }
 }
 
-/// What the client is told.
+/// What the client is told. The details go to the request's trace.
 pub fn refusal(failure: &OperationError) -> S3Error {
+    if let Some(why) = failure.to_log()
+        && let Some(timeline) = Timeline::current()
+    {
+        timeline.0.lock().cause = Some(why);
+    }
     match failure {
         OperationError::Refused(error) => error.clone(),
-        OperationError::BucketChanged => ErrorCode::SlowDown.into(),
+        OperationError::BucketChanged => S3Error::kept_changing(),
         OperationError::Write(error) => write_refusal(error),
         OperationError::Read(error) => read_refusal(error),
         OperationError::Catalog(error) => catalog_refusal(error),
     }
 }
 
+/// Tells the client the cause, but none of the nodes' own words, which name addresses and paths.
+fn unavailable(why: &str, effect: &str) -> S3Error {
+    #[rustfmt::skip]
+    let known = [
+        CLOCK_AHEAD, DISKS_FULL, "concurrent writes kept winning", "the layout is changing", "the bucket has changed",
+        "the operation took too long", "the cluster has not formed yet", "the replicas refused the write",
+    ];
+    let message = match known.into_iter().find(|cause| why.contains(cause)) {
+        Some(cause) => format!("The request failed because {cause}.{effect} Please try again."),
+        None => format!("Not enough replicas answer.{effect} Please try again."),
+    };
+    S3Error::with_message(ErrorCode::ServiceUnavailable, message)
+}
+
 /// On a 5xx, the write was applied either once or not at all. SDKs retry in both cases.
 fn write_refusal(error: &WriteError) -> S3Error {
     match error {
-        WriteError::NotEnoughReplicas(_) => S3Error::with_message(
-            ErrorCode::ServiceUnavailable,
-            "Not enough replicas answer. Nothing was written. Please try again.",
-        ),
-        WriteError::OutcomeUnknown(_) => S3Error::with_message(
-            ErrorCode::ServiceUnavailable,
-            "Not enough replicas confirmed the write. It may have been applied. Please try again.",
-        ),
+        WriteError::NotEnoughReplicas(why) => unavailable(why, " Nothing was written."),
+        WriteError::OutcomeUnknown(why) => unavailable(why, " The write may have been applied."),
         WriteError::Full => S3Error::with_message(
             ErrorCode::SlowDown,
             "The storage nodes' disks are full. Nothing was written.",
         ),
         WriteError::Conflict | WriteError::BucketChanged | WriteError::TooOld => {
-            ErrorCode::SlowDown.into()
+            S3Error::slow_down(&error.to_string())
         }
         WriteError::Locked => ErrorCode::AccessDenied.into(),
         WriteError::Corrupt(_) => ErrorCode::InternalError.into(),
@@ -186,15 +201,12 @@ fn write_refusal(error: &WriteError) -> S3Error {
 
 fn read_refusal(error: &ReadError) -> S3Error {
     match error {
-        ReadError::NotEnoughReplicas(_) => S3Error::with_message(
-            ErrorCode::ServiceUnavailable,
-            "Not enough replicas answer. Please try again.",
-        ),
+        ReadError::NotEnoughReplicas(why) => unavailable(why, ""),
         ReadError::TierUnavailable(_) => S3Error::with_message(
             ErrorCode::ServiceUnavailable,
             "The store that holds this object's storage class does not answer. Please try again.",
         ),
-        ReadError::BucketChanged => ErrorCode::SlowDown.into(),
+        ReadError::BucketChanged => S3Error::kept_changing(),
         ReadError::Corrupt(_) => S3Error::with_message(
             ErrorCode::InternalError,
             "The stored data is missing or damaged. If a retry does not help, it is lost.",
@@ -210,7 +222,7 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
             ErrorCode::ServiceUnavailable,
             format!("A key is not available: {error}."),
         ),
-        CatalogError::Busy => ErrorCode::SlowDown.into(),
+        CatalogError::Busy => S3Error::slow_down("too many changes or key lookups at once"),
         CatalogError::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         CatalogError::BucketNotEmpty => ErrorCode::BucketNotEmpty.into(),
         CatalogError::InvalidState(why) => {

@@ -4,6 +4,7 @@ use ringfort_access::oidc::Issuer;
 
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
+pub use ringfort_notify::AuditTarget;
 use ringfort_notify::WebhookClient;
 pub use ringfort_objects::damage::VerificationPace;
 use ringfort_s3::encryption::ManagedEncryption;

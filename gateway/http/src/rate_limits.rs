@@ -12,6 +12,8 @@ use ringfort_ring::rate::{Meter, Rate, Turn};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_types::id::BucketId;
+use ringfort_wire::error::RATE_LIMITED;
+use ringfort_wire::timeline::Wait;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -197,7 +199,7 @@ impl RateLimits {
             metrics::rate_limited(kind, "refused");
             return Err(S3Error::with_message(
                 ErrorCode::SlowDown,
-                format!("Please reduce your request rate: the {name} has reached its limit."),
+                format!("{RATE_LIMITED} the {name} has reached its limit."),
             ));
         }
         pace.0.push(Arc::new(AdmittedRequest {
@@ -263,7 +265,8 @@ impl AdmittedRequest {
             if !self.is_slowed.swap(true, Ordering::Relaxed) {
                 metrics::rate_limited(self.kind, "slowed");
             }
-            tokio::time::sleep(wait.min(RECHECK_EVERY)).await;
+            let pause = tokio::time::sleep(wait.min(RECHECK_EVERY));
+            Wait::RateLimit.on(pause).await;
         }
     }
 }

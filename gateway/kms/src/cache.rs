@@ -3,6 +3,7 @@
 use crate::error::KmsError;
 use futures_util::future::BoxFuture;
 use quick_cache::sync::Cache;
+use ringfort_wire::timeline::Wait;
 use std::convert::Infallible;
 use std::hash::Hash;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ impl<V> Slot<V> {
             Some((_, error)) => Box::pin(timeout(WAIT_WHILE_DOWN, self.loaded.lock()))
                 .await
                 .map_err(|_| error),
-            None => Ok(self.loaded.lock().await),
+            None => Ok(Wait::KeyStore.on(self.loaded.lock()).await),
         }
     }
 }

@@ -14,6 +14,7 @@ use ringfort_http_client::Limits;
 use ringfort_jobs::report;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::Wait;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -283,7 +284,7 @@ impl Vault {
         let request = self
             .request(path, &token, body)
             .map_err(|error| unavailable(format!("{TOKEN} or address is invalid: {error}")))?;
-        let response = self.0.http.send(request, LIMITS).await;
+        let response = Wait::KeyStore.on(self.0.http.send(request, LIMITS)).await;
         let response =
             response.map_err(|error| unavailable(format!("Vault does not answer: {error}")))?;
         // Some answers are empty, and a proxy's are not JSON. Callers check the fields that they need.

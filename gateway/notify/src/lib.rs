@@ -3,6 +3,7 @@
 //! Delivery is at least once, and first deliveries are in order per key. A bucket reaches only the targets that are offered to its
 //! account, which is checked again for every delivery. Left out: cursors, leases and backoff, which the feed provides.
 
+mod audit;
 mod client;
 mod definition;
 mod deliver;
@@ -10,6 +11,7 @@ mod manage;
 mod message;
 mod queue;
 
+pub use audit::AuditTarget;
 pub use client::{TargetClient, WebhookClient, dialect_of};
 pub use definition::StoredTarget;
 pub use manage::stuck_event_info;

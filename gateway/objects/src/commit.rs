@@ -183,7 +183,7 @@ impl ObjectHandle<'_> {
             }
             return Ok(edited);
         }
-        Err(ErrorCode::SlowDown.into())
+        Err(S3Error::kept_changing().into())
     }
 
     async fn propose<M: Mutation>(
@@ -289,7 +289,7 @@ impl ObjectHandle<'_> {
                 reloaded: followed.or(reloaded),
             });
         }
-        Err(ErrorCode::SlowDown.into())
+        Err(S3Error::kept_changing().into())
     }
 
     fn check_writable(&self) -> Result<(), OperationError> {

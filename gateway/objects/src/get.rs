@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::RegisterState as _;
 use ringfort_ring::id::Generation;
-use ringfort_s3::error::ErrorCode;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::not_found::no_such_key;
 use ringfort_types::id::RowKey;
@@ -47,7 +47,7 @@ impl ObjectHandle<'_> {
                 return Ok(found);
             }
         }
-        Err(ErrorCode::SlowDown.into())
+        Err(S3Error::kept_changing().into())
     }
 
     /// Like [`Self::find`], but `None` if the version is gone or a delete marker.

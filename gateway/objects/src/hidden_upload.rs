@@ -19,7 +19,7 @@ impl ObjectHandle<'_> {
         let opened = self
             .coordinator()
             .open_rewrite(self.bucket.reference, &row, name, true);
-        Ok(opened.await?.ok_or(ErrorCode::SlowDown)?)
+        Ok(opened.await?.ok_or_else(S3Error::kept_changing)?)
     }
 
     /// Commits a version whose body, if any, belongs to `owner`. The mutation must call [`end_hidden_upload`].

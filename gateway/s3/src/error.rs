@@ -53,6 +53,16 @@ impl S3Error {
         }
     }
 
+    /// `SlowDown`, with its cause.
+    pub fn slow_down(cause: &str) -> Self {
+        Self::with_message(ErrorCode::SlowDown, format!("Please try again: {cause}."))
+    }
+
+    /// The error of a request that has started over too often.
+    pub fn kept_changing() -> Self {
+        Self::slow_down("the bucket or the object kept changing")
+    }
+
     /// The same error with one more element inside `<Error>`.
     #[must_use]
     pub fn with_extra(mut self, name: &'static str, value: impl Into<String>) -> Self {

@@ -73,7 +73,7 @@ impl TierHandle<'_> {
             });
         let Edited::Done(Some((head, outcome))) = edited.await? else {
             // Either way, the next request finds out more.
-            return Err(ErrorCode::SlowDown.into());
+            return Err(S3Error::kept_changing().into());
         };
         // A refused request queues it too: the gateway that took the first may have died before this step.
         if let Some(tier) = labels::storage_class(&head.extensions).filter(|_| has_tier) {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The beginnings of the settings that also have an effect on a node that serves no S3.
 const ADMIN_PORT_SETTINGS: &[&str] = &[
     "tls-",
+    "audit-",
     "kms-",
     "vault-",
     "default-encryption",
@@ -172,6 +173,10 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_VERIFY_INTERVAL")]
             #[serde(skip_serializing_if = "Option::is_none")]
             verify_interval: Option<$crate::settings::DurationArg>,
+            /// Also send this process's audit log to this event target (see `ringfort target`)
+            #[arg(long, env = "RINGFORT_AUDIT_TARGET")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            audit_target: Option<String>,
             /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
             #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
             #[serde(skip_serializing_if = "Option::is_none")]

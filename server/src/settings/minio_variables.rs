@@ -19,7 +19,8 @@ const ROOT_KEYS: [(&str, &str); 2] = [
 ];
 
 /// What to use instead, by the beginning of a variable's name.
-const ADVICE: [(&str, &str); 8] = [
+const ADVICE: [(&str, &str); 9] = [
+    ("MINIO_AUDIT", ": see --audit-target"),
     ("MINIO_API_CORS", ": see --cors-origin"),
     ("MINIO_BROWSER", ": the console is always on the admin port"),
     ("MINIO_DOMAIN", ": see --base-domain"),
@@ -104,6 +105,12 @@ impl MinioVariables {
     /// Whether some name begins with this.
     pub(crate) fn has(&self, beginning: &str) -> bool {
         self.0.keys().any(|name| name.starts_with(beginning))
+    }
+
+    /// The rest of each name that begins with this.
+    pub(crate) fn suffixes(&self, beginning: &str) -> Vec<String> {
+        let rests = self.0.keys().filter_map(|it| it.strip_prefix(beginning));
+        rests.map(str::to_owned).collect()
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {

@@ -8,7 +8,7 @@ use crate::listen::tls::TlsSettings;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
 use ringfort_coordinator::CoordinatorOptions;
-use ringfort_gateway::config::GatewayConfig;
+use ringfort_gateway::config::{AuditTarget, GatewayConfig};
 use ringfort_wire::environment::Environment;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -29,6 +29,7 @@ pub(crate) struct Plan {
     pub(super) admin: AdminApi,
     pub(super) tls: TlsSettings,
     pub(super) flags: GatewayFlags,
+    pub(super) audit_targets: Vec<Arc<AuditTarget>>,
     pub(super) drain: DrainOptions,
 }
 
@@ -41,7 +42,12 @@ impl Plan {
         flags: GatewayFlags,
         drain: DrainOptions,
     ) -> Result<Self, Failure> {
+        let audit = flags
+            .audit_target
+            .clone()
+            .map(|it| AuditTarget::new(it, None));
         Ok(Self {
+            audit_targets: Vec::from_iter(audit.transpose().map_err(Failure::usage)?),
             data,
             s3_listen,
             admin_listen,

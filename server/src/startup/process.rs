@@ -111,6 +111,7 @@ impl Process {
 
     /// Starts the gateway's background jobs. A process without S3 only records damage and keeps its Vault token alive.
     pub(super) fn start_jobs(&self, parts: &Parts) {
+        self.start_audit_log(parts);
         match self.plan.s3_listen {
             Some(_) => parts.gateway.start_background(&self.stops),
             None => parts.gateway.start_common_jobs(&self.stops),
@@ -150,6 +151,7 @@ impl Process {
             // A gateway that has said that it stops is not missed.
             tokio::join!(s3.shutdown(), parts.gateway.coordinator().send_report());
         }
+        self.flush_audit_log().await;
         if let Some(serving) = &mut parts.serving_peers
             && let Err(error) = serving.await
         {

@@ -19,7 +19,7 @@ use disks::{Disks, OnOpen, Slot};
 use parking_lot::Mutex;
 use ringfort_control::arrival::Arrival;
 use ringfort_control::conductor::ConductorView;
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{CallTimer, Coordinator};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::{Engine, EngineError, EngineOptions};
@@ -29,9 +29,10 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
-    DiskFault, DiskScrub, DiskStatus, JobStatus, ProcessReport, ReportTrafficRequest,
+    DiskFault, DiskScrub, DiskStatus, JobStatus, ProcessReport, ReportTrafficRequest, Request,
     StartScrubReply, StartScrubRequest, TrafficHistory,
 };
+use ringfort_wire::trace::TraceBoard;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -126,6 +127,7 @@ struct Inner {
     scrubs: Arc<Mutex<ScrubBoard>>,
     scrub_ordered: Notify,
     traffic: Mutex<TrafficHistory>,
+    traces: Mutex<TraceBoard>,
     garbage: Mutex<GarbageTotals>,
     gateway_reports: GatewayReports,
     started: Instant,
@@ -192,6 +194,7 @@ impl Node {
                 scrubs,
                 scrub_ordered: Notify::new(),
                 traffic: Mutex::default(),
+                traces: Mutex::default(),
                 garbage: Mutex::default(),
                 gateway_reports: GatewayReports::default(),
                 started: Instant::now(),
@@ -327,6 +330,14 @@ impl Node {
         if let Some(coordinator) = self.inner.coordinator.get() {
             coordinator.clients().note(&report.counts);
         }
+    }
+
+    pub(crate) fn traces(&self) -> &Mutex<TraceBoard> {
+        &self.inner.traces
+    }
+
+    pub(crate) fn time_served(&self, request: &Request) -> Option<CallTimer> {
+        self.inner.coordinator.get()?.time_served(request)
     }
 
     /// The S3 traffic that gateways have reported.

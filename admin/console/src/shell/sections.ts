@@ -21,6 +21,7 @@ import {
   Server,
   ShieldCheck,
   Terminal,
+  Timer,
   User,
   UserCog,
   Users,
@@ -60,6 +61,7 @@ export const GROUPS: Group[] = [
     { path: "overview", label: "Overview", icon: ShieldCheck, right: "ReadCluster", Page: page(() => import("../cluster/OverviewPage"), "OverviewPage") },
     { path: "nodes", label: "Nodes", icon: Server, right: "ReadCluster", Page: page(() => import("../cluster/NodesPage"), "NodesPage") },
     { path: "jobs", label: "Jobs", icon: Activity, right: "ReadCluster", Page: page(() => import("../cluster/JobsPage"), "JobsPage") },
+    { path: "trace", label: "Requests", icon: Timer, right: "InspectAudit", Page: page(() => import("../cluster/TracePage"), "TracePage") },
   ] },
   { title: "Storage", sections: [
     { path: "buckets", label: "Buckets", icon: Database, Page: page(() => import("../buckets/routes"), "BucketRoutes") },

@@ -1,6 +1,6 @@
 //! Whether the shared jobs of all processes make progress.
 
-use super::{LOG_JOB, problem, site};
+use super::{AUDIT_JOB, LOG_JOB, problem, site};
 use crate::claim::{Claim, ClaimKind};
 use crate::failure::{FailureCause, unavailable_tier, undelivered_bucket};
 use crate::figures::span;
@@ -74,7 +74,10 @@ impl<'a> Stall<'a> {
 fn stalls(list: &JobList) -> Vec<Stall<'_>> {
     let mut stalls: Vec<Stall<'_>> = Vec::new();
     for process in &list.processes {
-        let jobs = process.jobs.iter().filter(|job| job.name != LOG_JOB);
+        let jobs = process
+            .jobs
+            .iter()
+            .filter(|job| job.name != LOG_JOB && job.name != AUDIT_JOB);
         stalls.extend(jobs.filter_map(|job| Stall::of(&process.name, job)));
     }
     stalls.sort_by_key(|it| (it.job, it.item));

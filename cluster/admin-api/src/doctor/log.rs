@@ -10,6 +10,8 @@ use ringfort_jobs::report::STALLED_UNIT;
 
 /// The job that stands for a process's log. It is stalled while the log fails; otherwise its progress counts the dropped lines.
 pub const LOG_JOB: &str = "write-log";
+/// The same for each target of its audit log.
+pub const AUDIT_JOB: &str = "send-audit-log";
 /// For how long a gap in a log is mentioned.
 const GAP_AGE_MAX_S: u64 = 24 * 60 * 60;
 
@@ -17,7 +19,19 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for process in status.jobs.iter().flat_map(|list| &list.processes) {
         let job = process.jobs.iter().find(|job| job.name == LOG_JOB);
         findings.extend(job.and_then(|job| judge(&process.name, job)));
+        let targets = process.jobs.iter().filter(|job| job.name == AUDIT_JOB);
+        findings.extend(targets.filter_map(|job| judge_target(&process.name, job)));
     }
+}
+
+fn judge_target(name: &str, job: &JobInfo) -> Option<Finding> {
+    let (progress, error) = (job.progress.as_ref()?, job.last_error.as_ref()?);
+    let (target, cause) = (job.subject.as_ref()?, &error.message);
+    let (code, age) = (FindingCode::AuditTargetFailing, span(error.s_ago));
+    let what = format!("The audit log of {name} last failed to reach {target} {age} ago: {cause}.");
+    let mut finding = note(code, name, what, code.definition().remedy);
+    finding.is_problem = progress.unit == STALLED_UNIT || error.s_ago < 60;
+    (progress.done > 0 && error.s_ago < GAP_AGE_MAX_S).then_some(finding)
 }
 
 fn judge(name: &str, job: &JobInfo) -> Option<Finding> {

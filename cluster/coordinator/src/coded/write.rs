@@ -12,6 +12,7 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest};
+use ringfort_wire::timeline::Timeline;
 use ringfort_wire::transport::Lane;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -126,10 +127,10 @@ impl Coordinator {
             .node(to)
             .expect("a checked layout has each member's node");
         let coordinator = self.clone();
-        async move {
+        Timeline::inherit(async move {
             let reply = coordinator.call(node, Lane::Chunks, request, data).await;
             ((to, held), reply.map(|(reply, _)| reply))
-        }
+        })
     }
 
     /// Lets the remaining transfers of a stored chunk finish if memory allows. Members that end up without their piece get a hint.

@@ -15,6 +15,7 @@ use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{After, ListReply, ListRequest, ListWhat, SPARSE_LISTING, ShardClaim};
 use ringfort_wire::task::spawn_boxed;
+use ringfort_wire::timeline::Timeline;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -127,7 +128,7 @@ impl Coordinator {
         for ((node, disk), mut claims) in claims_by_disk(shards) {
             let mut request = size.request(list, &claims);
             let (coordinator, sender) = (self.clone(), sender.clone());
-            spawn_boxed(async move {
+            spawn_boxed(Timeline::inherit(async move {
                 let mut behind = None;
                 loop {
                     request.shards.clone_from(&claims);
@@ -150,7 +151,7 @@ impl Coordinator {
                         }
                     }
                 }
-            });
+            }));
         }
         drop(sender);
         let mut pages: Vec<NodePage> = Vec::new();

@@ -9,7 +9,8 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::operations::OperationRecord;
 use ringfort_ring::register::proposer::{Outcome, Step};
-use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::error::{CLOCK_AHEAD, CallError, NodeErrorCode};
+use ringfort_wire::timeline::Wait;
 use std::time::Duration;
 
 /// How many attempts are remembered. There are more only if writers contend for a key.
@@ -178,7 +179,11 @@ impl<S: RegisterState> Round<'_, S> {
         if !self.budget.allows(wait) {
             return Some(self.give_up(&failure));
         }
-        tokio::time::sleep(wait).await;
+        let cause = match failure.is_by_rival() {
+            true => Wait::SameKey,
+            false => Wait::Retry,
+        };
+        cause.on(tokio::time::sleep(wait)).await;
         None
     }
 
@@ -194,10 +199,13 @@ impl<S: RegisterState> Round<'_, S> {
             why,
             is_full: reached.is_full(&self.place.rule),
             is_refused_by_all: reached.refused_accept == self.place.rule.members().len(),
-            reached: if reached.errors.is_empty() {
-                "no majority answered in time".to_owned()
-            } else {
-                reached.errors.join("; ")
+            reached: match why.map(|it| it.reason) {
+                Some(Reason::ClockAhead) => CLOCK_AHEAD.to_owned(),
+                _ if !reached.errors.is_empty() => reached.errors.join("; "),
+                Some(Reason::Promised) => "concurrent writes kept winning".to_owned(),
+                Some(Reason::Epoch) => "the layout is changing".to_owned(),
+                Some(reason) => format!("the replicas refused the write ({reason:?})"),
+                None => "no majority answered in time".to_owned(),
             },
         }
     }

@@ -26,6 +26,7 @@ mod scrub;
 mod space;
 mod summary;
 mod sync;
+mod trace;
 mod traffic;
 mod usage;
 mod versions;
@@ -52,6 +53,7 @@ pub use scrub::*;
 pub use space::*;
 pub use summary::{ObjectSummary, UploadSummary};
 pub use sync::*;
+pub use trace::*;
 pub use traffic::*;
 pub use usage::*;
 pub use versions::{AmendedSummary, VersionsSummary};
@@ -290,6 +292,10 @@ requests! {
     120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
     /// That history. Requires feature level 3.
     121 ReadTraffic(ReadTrafficRequest) -> TrafficHistory;
+    /// Take traced requests, and say what readers are watching. Requires feature level 5, as does the next.
+    170 ReportTrace(ReportTraceRequest) -> Vec<TraceQuery>;
+    /// Read traced requests.
+    171 ReadTrace(TraceQuery) -> TracePage;
     /// Is there work in any change feed? Requires feature level 3, as does the next.
     130 SurveyFeeds(SurveyFeedsRequest) -> SurveyFeedsReply;
     /// List the keys of a bucket that have unpublished events.

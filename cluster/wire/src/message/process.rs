@@ -48,6 +48,8 @@ pub struct ProcessReport {
     pub nodes: Vec<NodeId>,
     /// `None` if it has no S3 port, or is stopping.
     pub s3: Option<S3Report>,
+    /// Why its first node has not finished moving, or replacing another, and what helps.
+    pub arrival: Option<String>,
     /// How far its clock is ahead of most replicas' clocks; 0 if they agree, or do not say.
     pub clock_ahead_ms: i64,
     /// Whether its clock shows a time before this release.
@@ -62,6 +64,8 @@ pub struct ProcessReport {
     pub failing_jobs: Vec<(String, bool, String)>,
     /// The addresses of nodes that have connected to it after their removal.
     pub removed_callers: Vec<String>,
+    /// How long its recent calls to disks took.
+    pub latencies: Vec<super::DiskLatency>,
 }
 
 /// How requests to a process's S3 port end.

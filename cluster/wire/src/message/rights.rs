@@ -54,6 +54,8 @@ impl Request {
             | Self::ScrubStatus(_)
             | Self::ReportTraffic(_)
             | Self::ReadTraffic(_)
+            | Self::ReportTrace(_)
+            | Self::ReadTrace(_)
             | Self::SurveyFeeds(_)
             | Self::ListOutboxes(_)
             | Self::StartRepair(_)

@@ -12,6 +12,7 @@ use ringfort_objects::BodySource;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::xml::too_big;
+use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -69,7 +70,7 @@ impl BodyProgress {
 pub(crate) struct RequestBody {
     /// `None` only while it is dropped.
     body: Option<hyper::body::Incoming>,
-    progress: Arc<BodyProgress>,
+    pub(crate) progress: Arc<BodyProgress>,
     timeout: BodyTimeout,
     pace: Throttle,
     /// Whether an operation has begun to store it, and so cannot start over.
@@ -160,7 +161,7 @@ impl RequestBody {
         loop {
             let left = self.timeout.left(began.elapsed());
             let body = self.body.as_mut().ok_or(ErrorCode::IncompleteBody)?;
-            let frame = match tokio::time::timeout(left, body.frame()).await {
+            let frame = match tokio::time::timeout(left, Wait::Client.on(body.frame())).await {
                 Ok(frame) => frame,
                 Err(_) if self.timeout.start_next_window() => continue,
                 Err(_) => return Err(ErrorCode::RequestTimeout.into()),

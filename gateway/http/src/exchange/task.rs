@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::InvocationDigest;
+use ringfort_wire::timeline::Timeline;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -173,7 +174,7 @@ impl TaskRegistry {
             tasks.insert(call, waiting.clone());
         }
         let (tasks, own) = (Arc::clone(self), Arc::clone(own));
-        tokio::spawn(async move {
+        tokio::spawn(Timeline::inherit(async move {
             let began = Instant::now();
             let outcome = run.await;
             let is_kept = outcome.is_ok() && began.elapsed() >= RESULT_WAIT;
@@ -184,7 +185,7 @@ impl TaskRegistry {
                 }
                 tasks.leave(&call, &own);
             }
-        });
+        }));
         waiting
     }
 

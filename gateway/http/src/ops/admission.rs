@@ -7,7 +7,7 @@ use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_s3::error::ErrorCode;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
 use ringfort_wire::task::boxed;
@@ -30,7 +30,7 @@ pub(super) async fn authorized_bucket(
             Err(failure) => bucket = request.retry_with(&bucket, failure).await?,
         }
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
 /// Whether another state of the bucket could avoid this failure.

@@ -65,14 +65,13 @@ impl RequestContext {
         version_id: Option<&str>,
         error: Option<&S3Error>,
     ) {
-        tracing::info!(
-            target: "ringfort::audit",
+        ringfort_catalog::audit_line!(
+            "entry";
             request_id = self.request_id.as_str(),
             bucket = bucket.name.as_str(),
             key = shortened(key),
             version_id = version_id.map_or("", shortened),
-            code = error.map_or("", |error| error.code.as_str()),
-            "entry"
+            code = error.map_or("", |error| error.code.as_str())
         );
     }
 

@@ -3,14 +3,14 @@
 //! Promises: nothing is stored until the whole archive is verified and every file is allowed; success means that all are stored.
 
 use super::put_object::put_options;
-use super::{RequestContext, client_error, put_header};
+use super::{RequestContext, put_header};
 use crate::exchange::{RequestBody, Response, empty};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use http::StatusCode;
 use http::header::ETAG;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_minio::batch::{ARCHIVE_BYTES_MAX, BatchEntry, read_archive, too_large};
 use ringfort_objects::{ATTEMPTS_MAX, BodySource};
 use ringfort_s3::checksum::ChecksumAlgorithm;
@@ -49,7 +49,7 @@ pub(super) async fn batch_upload(
     }
     let turn = tokio::time::timeout(TURN_WITHIN, request.gateway.archives.acquire());
     let Ok(Ok(_turn)) = turn.await else {
-        return Err(ErrorCode::SlowDown.into());
+        return Err(S3Error::slow_down("too many batch uploads are in progress").into());
     };
     let (archive, digests) = Box::pin(body.document(*reader, ARCHIVE_BYTES_MAX)).await?;
     let headers = request.headers().clone();
@@ -61,7 +61,7 @@ pub(super) async fn batch_upload(
         .await?;
     for entry in &entries {
         let allowed = check(request, &bucket, entry).await;
-        allowed.map_err(|failure| entry_error(request, entry, &failure))?;
+        allowed.map_err(|failure| entry_error(entry, &failure))?;
         tokio::task::consume_budget().await;
     }
     store_all(request, &bucket, entries).await?;
@@ -109,7 +109,7 @@ async fn store_all(
                 return;
             }
             let failure = store(request, Arc::clone(bucket), &entry).await.err();
-            let error = failure.map(|it| entry_error(request, &entry, &it));
+            let error = failure.map(|it| entry_error(&entry, &it));
             request.audit_entry(bucket, entry.key.as_str(), None, error.as_ref());
             if let Some(error) = error {
                 first_error.get_or_init(|| error);
@@ -151,11 +151,11 @@ async fn store(
             failure => return Err(failure),
         }
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
-fn entry_error(request: &RequestContext, entry: &BatchEntry, failure: &OperationError) -> S3Error {
-    let mut error = client_error(request, failure);
+fn entry_error(entry: &BatchEntry, failure: &OperationError) -> S3Error {
+    let mut error = refusal(failure);
     error.extra.retain(|(name, _)| *name != "Key");
     error.with_extra("Key", entry.key.as_str())
 }

@@ -215,12 +215,7 @@ fn outcome(
         Err(OperationError::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
             return Err(error.into());
         }
-        other => other.map_err(|failure| {
-            if let Some(why) = failure.to_log() {
-                tracing::warn!(request_id = %request.request_id, %why, "an entry of DeleteObjects failed");
-            }
-            refusal(&failure)
-        }),
+        other => other.map_err(|failure| refusal(&failure)),
     };
     request.audit_delete_entry(bucket, &entry, result.as_ref().err());
     Ok(DeleteOutcome {
@@ -283,7 +278,7 @@ async fn delete_entry(
             failure => return Err(failure),
         }
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
 fn condition_of(entry: &DeleteEntry) -> Result<WriteCondition, ErrorCode> {

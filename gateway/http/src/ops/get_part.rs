@@ -13,7 +13,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::multipart::find_open;
 use ringfort_objects::{ATTEMPTS_MAX, KeyUse, ObjectHandle, ObjectVersion, object_encryption};
-use ringfort_s3::error::ErrorCode;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
 use ringfort_s3::not_found::no_such_upload;
@@ -127,7 +127,7 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
             return Err(ErrorCode::NoSuchPart.into());
         }
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
 /// A rewrite gives the body another owner. The key's record of the upload then tells, for as long as it is kept.

@@ -1,7 +1,8 @@
 //! Applies the store's [rule for leading slashes](ringfort_catalog::LeadingSlash) to the keys that a request names.
 
-use super::{RequestContext, client_error};
+use super::RequestContext;
 use ringfort_catalog::LeadingSlash;
+use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::object_key;
 use ringfort_s3::operation::Operation;
@@ -29,7 +30,7 @@ impl RequestContext {
     async fn other_name(&self, key: Option<&ObjectKey>) -> Result<Option<ObjectKey>, S3Error> {
         let key = key.map_or("", ObjectKey::as_str);
         let stored = self.gateway.catalog().without_dropped_slash(key).await;
-        let stored = stored.map_err(|error| client_error(self, &error.into()))?;
+        let stored = stored.map_err(|error| refusal(&error.into()))?;
         stored.map(|it| object_key(it.to_owned())).transpose()
     }
 }

@@ -11,7 +11,7 @@ use ringfort_access::sts;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_feed::{Start, Watch, WatchError, minio_record};
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::event::event_name;
 use ringfort_s3::listen::Listen;
 use ringfort_s3::names::VersionId;
@@ -43,7 +43,7 @@ pub(super) async fn listen(
         .map_err(S3Error::from)?;
     let permit = Arc::clone(&gateway.listeners)
         .try_acquire_owned()
-        .map_err(|_| ErrorCode::SlowDown)?;
+        .map_err(|_| S3Error::slow_down("too many clients listen for events"))?;
     let watch = match gateway
         .objects()
         .feeds()

@@ -8,7 +8,7 @@
 //! The work runs in its own task. An SDK's retry with the same invocation id waits for that same work. Without an id, the work
 //! stops when its client disconnects, because a retry would start it over.
 
-use super::{RequestContext, client_error, run_in_bucket};
+use super::{RequestContext, run_in_bucket};
 use crate::exchange::{
     BufferedResponse, CHECKING_WAIT, KeepAliveBody, RESULT_WAIT, Response, ResponseBody,
     TaskWaiter, catch_panic, xml,
@@ -16,6 +16,7 @@ use crate::exchange::{
 use bytes::Bytes;
 use http::HeaderValue;
 use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::versioning::Versioning;
@@ -59,7 +60,7 @@ pub(super) async fn run(
     let run = async move {
         catch_panic(&own.request_id, async {
             let done = run_in_bucket(&own, bucket, &document).await;
-            done.map_err(|failure| client_error(&own, &failure))
+            done.map_err(|failure| refusal(&failure))
                 .and_then(BufferedResponse::of)
         })
         .await

@@ -315,14 +315,14 @@ pub(crate) async fn run(
     request.resolve_keys().await?;
     let response = if Parameters::are_in_document(request.routed.operation) {
         let done = run_with_document(&mut request, incoming, &mut pace).await;
-        done.map_err(|failure| client_error(&request, &failure))?
+        done.map_err(|failure| refusal(&failure))?
     } else if request.routed.operation == Operation::ListenBucketNotification {
         let listening = listen_bucket_notification::listen(request, &mut pace);
         listening.await.map_err(|failure| refusal(&failure))?
     } else {
         let request = Arc::new(request);
         let done = run_inner(&request, incoming, &mut pace).await;
-        done.map_err(|failure| client_error(&request, &failure))?
+        done.map_err(|failure| refusal(&failure))?
     };
     Ok(throttle(response, pace).await)
 }
@@ -339,16 +339,8 @@ pub(crate) async fn read(mut request: RequestContext) -> Result<Response, S3Erro
         run_in_bucket(&request, bucket, &Bytes::new()).await
     };
     let done = read.await;
-    let response = done.map_err(|failure| client_error(&request, &failure))?;
+    let response = done.map_err(|failure| refusal(&failure))?;
     Ok(throttle(response, pace).await)
-}
-
-/// Turns a failure into the error for the client, and logs its cause.
-fn client_error(request: &RequestContext, failure: &OperationError) -> S3Error {
-    if let Some(why) = failure.to_log() {
-        tracing::warn!(request_id = %request.request_id, operation = request.routed.operation.name(), %why, "a request failed");
-    }
-    refusal(failure)
 }
 
 /// Reads the document first, because a policy may have conditions on what it sets.
@@ -417,7 +409,7 @@ async fn upload(
             done => return done,
         }
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
 /// Acts on the current bucket, reloading it if it changes meanwhile.
@@ -439,7 +431,7 @@ async fn run_in_bucket(
         }
         bucket = request.retry_with(&bucket, failure).await?;
     }
-    Err(ErrorCode::SlowDown.into())
+    Err(S3Error::kept_changing().into())
 }
 
 /// The document of an operation that takes one; empty for the others, which take no body at all.

@@ -4,16 +4,20 @@
 //! break out. Headers, queries and bodies are never logged as sent: they carry signatures and secrets.
 
 use http::Method;
+use ringfort_catalog::AccessKey;
 use ringfort_catalog::audit::{object_name, shortened};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_s3::origin::Origin;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::route::RoutedRequest;
 use ringfort_types::id::ObjectKey;
+use ringfort_wire::message::TraceTotals;
+use ringfort_wire::timeline::Timeline;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The other end of a connection, formatted once for all its requests.
 #[derive(Default)]
@@ -36,7 +40,7 @@ impl PeerText {
     }
 
     /// The client's address, which is the peer's unless that is a proxy.
-    fn client(&self, address: Option<IpAddr>) -> Cow<'_, str> {
+    pub(super) fn client(&self, address: Option<IpAddr>) -> Cow<'_, str> {
         if address == self.ip {
             return Cow::Borrowed(&self.without_port);
         }
@@ -68,8 +72,18 @@ pub(super) struct RequestLog {
     pub(super) access_key_id: Option<String>,
     /// The key that a wrong or expired signature names. Unknown ids are left out: they may be misplaced secrets.
     pub(super) claimed_key_id: Option<String>,
-    /// The error code of a non-S3 answer; empty if there is none.
+    /// The error code of the answer; empty if there is none.
     pub(super) code: &'static str,
+    /// For an error inside a 200, the status that it would have had on its own.
+    pub(super) status: u16,
+    pub(super) signer: Option<Arc<AccessKey>>,
+    pub(super) began: Option<Instant>,
+    /// Received and sent so far.
+    pub(super) bytes: u64,
+    pub(super) timeline: Timeline,
+    /// What watches have counted of it already, and in which of the tracer's rounds.
+    pub(super) traced: TraceTotals,
+    pub(super) traced_round: Option<u32>,
 }
 
 impl RequestLog {
@@ -80,11 +94,12 @@ impl RequestLog {
         self.version.clone_from(&routed.version);
     }
 
-    pub(super) fn record_key(&mut self, id: &str, is_verified: bool) {
+    pub(super) fn record_key(&mut self, key: &Arc<AccessKey>, is_verified: bool) {
         if is_verified {
-            self.access_key_id = Some(id.to_owned());
+            self.access_key_id = Some(key.id.clone());
+            self.signer = Some(Arc::clone(key));
         } else {
-            self.claimed_key_id = Some(id.to_owned());
+            self.claimed_key_id = Some(key.id.clone());
         }
     }
 
@@ -114,9 +129,8 @@ impl RequestLog {
 
     /// Writes the line. `code` is S3's error code, or empty.
     pub(super) fn write(&self, status: u16, code: &'static str, received: u64, took: Duration) {
-        tracing::info!(
-            target: "ringfort::audit",
-            request_id = %self.request_id,
+        ringfort_catalog::audit_line!(
+            "request", request_id = self.request_id.as_str();
             peer = self.peer.with_port.as_str(),
             client = &*self.peer.client(self.origin.address),
             tls = self.origin.is_secure,
@@ -124,17 +138,16 @@ impl RequestLog {
             path = shortened(&self.path),
             operation = self.operation(),
             access_key_id = self.access_key_id.as_deref().unwrap_or(""),
-            status,
-            code,
-            received,
+            status = status,
+            code = code,
+            received = received,
             took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
             bucket = self.bucket.as_ref().map(BucketName::as_str),
             key = self.key.as_ref().map(ObjectKey::as_str),
             version_id = self.version.as_ref().map(VersionId::as_str),
             source = self.source.as_deref(),
             acl = self.acl.as_deref(),
-            claimed_key_id = self.claimed_key_id.as_deref(),
-            "request"
+            claimed_key_id = self.claimed_key_id.as_deref()
         );
     }
 }

@@ -64,7 +64,7 @@ pub(super) async fn post_object(
             let (id, token) = (auth.access_key_id(), auth.session_token());
             let access_key = sts::signer(gateway.identities(), id, token).await?;
             let verified = gateway.verifier.verify_form(&auth, &access_key.secret);
-            audit.record_key(&access_key.id, verified.is_ok());
+            audit.record_key(&access_key, verified.is_ok());
             let verified = verified?;
             connection.mark_authenticated();
             let now_ms = gateway.coordinator().environment().now_ms();

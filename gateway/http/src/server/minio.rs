@@ -55,6 +55,12 @@ pub(super) async fn answer(
     let hint = hint.and_then(|it| ReasonPhrase::try_from(it).ok());
     let replied = match route {
         Ok(route) => run(gateway, connection, route, parts, incoming, audit).await,
+        // `mc admin trace` prints no reason at all. So the hint is the only entry of a trace, whose end makes it fail.
+        Err(error) if parts.uri.path().ends_with("/trace") => {
+            let entry = serde_json::json!({ "type": 4, "funcname": error.message, "http": {} });
+            let body = entry.to_string().into_bytes();
+            Ok(Reply { status: 200, body })
+        }
         Err(error) => Err(error),
     };
     let Reply { status, body } = replied.unwrap_or_else(|error| {

@@ -21,9 +21,11 @@ mod query;
 mod request;
 mod site;
 mod tls_handshake;
+mod trace;
 mod website;
 
 use crate::state::Gateway;
+use ringfort_coordinator::Coordinator;
 use ringfort_import::run_imports;
 use ringfort_lifecycle::{apply_rules, run_queued_transition};
 use ringfort_rewrite::{run_clones, run_rewrites};
@@ -110,6 +112,10 @@ impl Gateway {
     /// tasks: its admin API can take a snapshot that no gateway looks at.
     pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
         let (jobs, damage) = (self.coordinator().jobs(), self.damage().clone());
+        let coordinator = Coordinator::clone(self.coordinator());
+        jobs.spawn("trace", shutdown, move || {
+            coordinator.clone().report_traces()
+        });
         jobs.spawn("record-damage", shutdown, move || {
             damage.clone().record_damage()
         });

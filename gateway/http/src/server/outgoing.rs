@@ -1,11 +1,13 @@
 //! A body being sent to a client: complete, or visibly cut short.
 
 use super::guard::ActiveRequest;
+use super::trace::Answering;
 use crate::exchange::ResponseBody;
 use crate::metrics;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use hyper::body::{Body, Frame, SizeHint};
+use ringfort_wire::timeline::Wait;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -25,10 +27,21 @@ pub(super) enum BodyError {
 pub(super) struct OutgoingBody {
     body: ResponseBody,
     operation: &'static str,
-    request_id: String,
+    request: Option<Answering>,
     sent: u64,
     /// Released with the body: when all is sent, or the client has gone.
     _held: Option<RequestGuards>,
+}
+
+struct LastBytes {
+    bytes: Bytes,
+    _request: Answering,
+}
+
+impl AsRef<[u8]> for LastBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// What a request holds until its answer has ended.
@@ -42,13 +55,13 @@ impl OutgoingBody {
     pub(super) fn new(
         body: ResponseBody,
         operation: &'static str,
-        request_id: String,
+        request: Option<Answering>,
         held: RequestGuards,
     ) -> Self {
         Self {
             body,
             operation,
-            request_id,
+            request,
             sent: 0,
             _held: Some(held),
         }
@@ -59,9 +72,28 @@ impl OutgoingBody {
         Self {
             body: ResponseBody::Empty,
             operation: "Unknown",
-            request_id: String::new(),
+            request: None,
             sent: 0,
             _held: None,
+        }
+    }
+
+    /// The request now waits for its client: until hyper asks for more, or has written the last bytes.
+    fn hand_over(&mut self, bytes: Bytes) -> Bytes {
+        let is_last = self.body.is_empty();
+        if let Some(request) = &mut self.request {
+            request.log.bytes += bytes.len() as u64;
+            // A short end fits into the socket's buffer.
+            if !is_last || self.sent > 64 << 10 {
+                request.client_wait = Some(request.log.timeline.clone().begin(Wait::Client));
+            }
+        }
+        match self
+            .request
+            .take_if(|it| is_last && it.client_wait.is_some())
+        {
+            Some(_request) => Bytes::from_owner(LastBytes { bytes, _request }),
+            None => bytes,
         }
     }
 
@@ -116,15 +148,25 @@ impl Body for OutgoingBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
-        Poll::Ready(match ready!(this.poll_next(cx)) {
+        let next = match &mut this.request {
+            Some(request) if matches!(this.body, ResponseBody::Stream { .. }) => {
+                request.client_wait = None;
+                request.log.trace_progress(request.gateway.coordinator());
+                request.log.timeline.clone().enter(|| this.poll_next(cx))
+            }
+            _ => this.poll_next(cx),
+        };
+        Poll::Ready(match ready!(next) {
             None => None,
             Some(Ok(bytes)) => {
                 this.sent += bytes.len() as u64;
-                Some(Ok(Frame::data(bytes)))
+                Some(Ok(Frame::data(this.hand_over(bytes))))
             }
             Some(Err(error)) => {
                 metrics::answer_cut();
-                tracing::error!(request_id = %this.request_id, operation = this.operation, %error, "an answer was cut short");
+                if let Some(Answering { log, .. }) = &this.request {
+                    log.timeline.0.lock().cause = Some(format!("an answer was cut short: {error}"));
+                }
                 this.body = ResponseBody::Empty;
                 Some(Err(error))
             }
@@ -167,7 +209,7 @@ mod tests {
         OutgoingBody::new(
             ResponseBody::Stream { stream, left },
             "GetObject",
-            String::new(),
+            None,
             held,
         )
     }

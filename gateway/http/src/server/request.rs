@@ -10,6 +10,7 @@ use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::header_case::with_aws_case;
 use super::health::health;
 use super::outgoing::{OutgoingBody, RequestGuards};
+use super::trace::Answering;
 use super::{console, minio, query, site, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
@@ -65,7 +66,6 @@ pub(super) async fn answer(
     };
     let mark = connection.mark();
     let in_flight = InFlight::request();
-    let request_id = audit.request_id.clone();
     // hyper sends no 100 Continue if there is no body to ask for. botocore then misreads the *next* answer on the connection and
     // waits forever for a body, so close the connection after this one.
     let expects_continue_without_body =
@@ -96,6 +96,7 @@ pub(super) async fn answer(
     });
     Ok(with_aws_case(answered.unwrap_or_else(|error| {
         // Panics in handlers are caught earlier. This is a panic elsewhere, or the runtime is shutting down.
+        let request_id = hex::encode_upper(&random[..8]);
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
         let mut response = http::Response::new(OutgoingBody::detached());
@@ -113,6 +114,7 @@ async fn respond(
     (mark, in_flight): (super::guard::ActiveRequest, InFlight),
 ) -> http::Response<OutgoingBody> {
     let began = Instant::now();
+    audit.began = Some(began);
     let (parts, body) = request.into_parts();
     let is_head = parts.method == Method::HEAD;
     let version = parts.version;
@@ -134,13 +136,13 @@ async fn respond(
             Ok(acquired) => {
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
-                let request_id = audit.request_id.clone();
+                let (request_id, timeline) = (audit.request_id.clone(), audit.timeline.clone());
                 let handled = handle(&gateway, &connection, acquired, parts, incoming, &mut audit);
-                catch_panic(&request_id, Box::pin(handled)).await
+                catch_panic(&request_id, timeline.scope(Box::pin(handled))).await
             }
             Err(_) => {
                 drop(incoming);
-                Err(ErrorCode::SlowDown.into())
+                Err(S3Error::slow_down("this gateway has too many requests"))
             }
         }
     };
@@ -155,6 +157,12 @@ async fn respond(
         .as_ref()
         .err()
         .map_or(audit.code, |error| error.code.as_str());
+    if let Err(error) = &handled
+        && matches!(error.status(), 500 | 503)
+    {
+        let cause = &mut audit.timeline.0.lock().cause;
+        cause.get_or_insert_with(|| error.message.to_string());
+    }
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
     if let Some(page) = page {
@@ -162,7 +170,7 @@ async fn respond(
         page.add_cors_headers(&gateway, is_routed, &mut answer)
             .await;
     }
-    let (operation, request_id) = (audit.operation(), audit.request_id.clone());
+    let operation = audit.operation();
     let status = answer.status().as_u16();
     if matches!(answer.body(), ResponseBody::Endless(_)) {
         end_with_connection(&mut answer, version);
@@ -171,25 +179,38 @@ async fn respond(
         ResponseBody::Lasting(lasting) => lasting.take_outcome(),
         _ => None,
     };
+    let mut answering = None;
     match outcome {
-        None => record_request(&audit, status, status, code, &progress, began),
+        None => {
+            record_request(&mut audit, status, status, code, &progress, began);
+            if matches!(answer.body(), ResponseBody::Endless(_)) {
+                audit.trace_end(&gateway);
+            } else if operation != "Health" {
+                answering = Some(Answering {
+                    log: audit,
+                    gateway,
+                    client_wait: None,
+                });
+            }
+        }
         Some(outcome) => {
             end_with_connection(&mut answer, version);
             tokio::spawn(async move {
                 let error = outcome.await;
                 let (meant, code) =
                     error.map_or((status, ""), |error| (error.status(), error.as_str()));
-                record_request(&audit, status, meant, code, &progress, began);
+                record_request(&mut audit, status, meant, code, &progress, began);
+                audit.trace_end(&gateway);
             });
         }
     }
     let held: RequestGuards = (mark, in_flight, permit);
-    answer.map(|body| OutgoingBody::new(body, operation, request_id, held))
+    answer.map(|body| OutgoingBody::new(body, operation, answering, held))
 }
 
 /// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.
 fn record_request(
-    audit: &RequestLog,
+    audit: &mut RequestLog,
     status: u16,
     meant: u16,
     code: &'static str,
@@ -197,6 +218,7 @@ fn record_request(
     began: Instant,
 ) {
     let took = began.elapsed();
+    (audit.status, audit.code, audit.bytes) = (meant, code, progress.received());
     metrics::request_done(audit.operation(), meant, took);
     metrics::bytes_received(audit.operation(), progress.received());
     if audit.operation != "Health" {
@@ -310,9 +332,15 @@ async fn handle(
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
     let (dialect, operation) = (call.dialect, call.routed.operation);
+    let progress = Arc::clone(&incoming.progress);
     // Boxed: this future contains those of all operations.
-    let outcome = Box::pin(ops::run(call, incoming)).await;
-    ops::dialect::translate(dialect, operation, outcome)
+    let mut work = Box::pin(ops::run(call, incoming));
+    let outcome = std::future::poll_fn(|context| {
+        audit.bytes = progress.received();
+        audit.trace_progress(gateway.coordinator());
+        work.poll_unpin(context)
+    });
+    ops::dialect::translate(dialect, operation, outcome.await)
 }
 
 /// Verifies the request's signature, and returns the key that signed it.
@@ -343,7 +371,7 @@ pub(super) async fn authenticate(
     let verified = gateway
         .verifier
         .verify_for(operation, auth, parts, &key.secret, now);
-    audit.record_key(&key.id, verified.is_ok());
+    audit.record_key(&key, verified.is_ok());
     Ok((verified?, key))
 }
 

@@ -116,7 +116,7 @@ impl WebsiteContext<'_> {
             }
             kept = Some(bucket);
         }
-        Err(ErrorCode::SlowDown.into())
+        Err(S3Error::kept_changing())
     }
 
     /// Answers the visit from an object; `None` if the visit does not lead to one.

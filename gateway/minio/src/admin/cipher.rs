@@ -12,7 +12,7 @@ use super::{AdminError, AdminResult};
 use argon2::{Argon2, Params, Version};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_wire::blocking::spawn_blocking;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl KeyDerivations {
     /// A place in the queue. A call keeps it to its end, so that it is never turned away after it has changed something.
     pub(super) fn enter(&self) -> AdminResult<OwnedSemaphorePermit> {
         let place = Arc::clone(&self.places).try_acquire_owned();
-        place.map_err(|_| S3Error::new(ErrorCode::SlowDown).into())
+        place.map_err(|_| S3Error::slow_down("too many admin calls are waiting").into())
     }
 
     /// Runs [`encrypt`] or [`decrypt`] when it is its turn.

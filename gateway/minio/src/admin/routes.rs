@@ -131,10 +131,7 @@ const ADVICE: [(&str, &str); 3] = [
         "/metrics",
         "scrape /metrics on the admin port, or use `ringfort status`",
     ),
-    (
-        "/trace",
-        "the server's log has a line for each request, and `ringfort audit` shows recent changes",
-    ),
+    ("/trace", "use `ringfort trace`"),
     ("/log", "read the server's log, or use `ringfort doctor`"),
 ];
 

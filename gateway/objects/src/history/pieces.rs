@@ -27,7 +27,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::encryption::EncryptionRequest;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::payload::PayloadReader;
 use ringfort_types::alias::Alias;
@@ -340,7 +340,7 @@ impl ObjectHandle<'_> {
         let (coordinator, row) = (self.coordinator(), self.row());
         let opened = coordinator.open_rewrite(self.bucket.reference, &row, name, true);
         let Some(BodyOwner::Upload(id)) = opened.await? else {
-            return Err(S3Error::new(ErrorCode::SlowDown).into());
+            return Err(S3Error::kept_changing().into());
         };
         self.write_piece((id, HEADER), &header, None).await?;
         Ok(PieceUpload { id, header })

@@ -21,6 +21,7 @@ use ringfort_types::id::UploadId;
 use ringfort_types::manifest::BodyList;
 use ringfort_types::tier::RemoteName;
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::{Timeline, Wait};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -201,6 +202,7 @@ impl TierClient {
         if let Some(why) = self.last_error().filter(|_| patience.is_none()) {
             return Err(ReadError::TierUnavailable(why));
         }
+        let _wait = Timeline::current().map(|it| it.begin(Wait::Tier));
         let mut opening = async {
             let opened = self.store.get_range_and_expiry(self.object(&key), range);
             let (mut body, expiry) = opened.await?;
@@ -426,7 +428,7 @@ impl Download {
                 metrics::tier_transferred(self.client.name(), "received", len as u64);
                 return Ok(taken.freeze());
             }
-            let next = timeout(STALL_TIMEOUT, self.body.try_next()).await;
+            let next = timeout(STALL_TIMEOUT, Wait::Tier.on(self.body.try_next())).await;
             let next = next.unwrap_or_else(|_| Err(no_answer()));
             let next = self.client.note(&self.key, next)?;
             self.received = next.ok_or_else(|| self.client.damaged(&self.key, "is too short"))?;

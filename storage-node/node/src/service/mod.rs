@@ -14,6 +14,8 @@ pub(crate) use sizes::count_sizes;
 
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
+use futures_util::FutureExt as _;
+use ringfort_coordinator::CallTimer;
 use ringfort_engine::CachePolicy;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::piece::{Piece, PieceId};
@@ -31,6 +33,7 @@ use ringfort_wire::message::{
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 type Answer = Result<(Response, Payload), NodeError>;
 
@@ -40,14 +43,18 @@ impl Service for Node {
             let refused = NodeError::new(NodeErrorCode::Unauthorised, "only members may ask this");
             return Box::pin(std::future::ready(Err(refused)));
         }
-        let node = self.clone();
+        let (node, timer) = (self.clone(), self.time_served(&request));
         // The future of `answer` is as large as the largest request needs. The frequent ones get small futures of their own.
-        match request {
+        let work: BoxFuture<Answer> = match request {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
             Request::Accept(request) => Box::pin(accept(node, request, payload)),
             Request::Read(request) => Box::pin(read(node, request)),
             Request::Withdraw(request) => Box::pin(async move { withdraw(&node, &request) }),
             request => Box::pin(async move { answer(&node, &peer, request, payload).await }),
+        };
+        match timer {
+            None => work,
+            timer => Box::pin(work.inspect(|outcome| CallTimer::end(timer, outcome))),
         }
     }
 }
@@ -216,6 +223,12 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             plain(Response::ReportTraffic(ReportTrafficReply {}))
         }
         Request::ReadTraffic(_) => plain(Response::ReadTraffic(node.traffic().lock().clone())),
+        Request::ReportTrace(report) => plain(Response::ReportTrace(
+            node.traces().lock().report(report, Instant::now()),
+        )),
+        Request::ReadTrace(query) => plain(Response::ReadTrace(
+            node.traces().lock().read(&query, Instant::now()),
+        )),
         Request::SurveyFeeds(request) => {
             plain(Response::SurveyFeeds(feeds::survey(node, &request).await))
         }

@@ -5,7 +5,7 @@ use super::serving::{failures, port, process, stop_s3};
 use super::{die, healthy, node};
 use crate::claim::ClaimState;
 use crate::damage::DamageCause;
-use crate::doctor::{LOG_JOB, conclude, diagnose, report};
+use crate::doctor::{AUDIT_JOB, LOG_JOB, conclude, diagnose, report};
 use crate::failover::BucketRoleKind;
 use crate::finding::CauseRule;
 use crate::finding::FindingCode::{self, *};
@@ -16,8 +16,10 @@ use crate::replication::LinkState;
 use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
+use ringfort_ring::id::DiskId;
 use ringfort_wire::foreign::ANOTHER_CLUSTER;
 use ringfort_wire::message::{PinState, PinStatus};
+use ringfort_wire::message::DiskLatency;
 
 /// Beyond every limit, in seconds or in milliseconds.
 const LONG: u64 = 1_000_000;
@@ -29,6 +31,20 @@ fn pin(state: PinState) -> PinStatus {
         disks: 3,
         state,
     }
+fn lag(it: &mut ClusterStatus, is_at_node: bool) {
+    let mut process = ringfort_wire::message::ProcessState::default();
+    for (id, total_us) in [(1, 900_000), (2, 9_000)] {
+        process.report.latencies.push(DiskLatency {
+            disk: DiskId::from_u128(id),
+            kind: "write".into(),
+            is_at_node,
+            calls: 9,
+            slow_calls: 9,
+            total_us,
+        });
+    }
+    disk(it).id = DiskId::from_u128(1).to_string();
+    it.processes.push(process);
 }
 
 /// Adds the evidence for a finding. `error` is what failed, if the finding quotes that.
@@ -206,6 +222,9 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         DiskNearlyFull => disk(it).free_bytes = 1,
         DiskSlow => disk(it).health.get_or_insert_default().slow_since_ms = Some(1),
+        AuditTargetFailing => job(it, AUDIT_JOB, "siem", STALLED_UNIT, error),
+        DiskLagging => lag(it, true),
+        LinkLagging => lag(it, false),
         LogFailing => job(it, LOG_JOB, "", STALLED_UNIT, error),
         LogLinesDropped => job(it, LOG_JOB, "", "lines", error),
         KmsKeyNotExported => master_key(it).is_exported = false,

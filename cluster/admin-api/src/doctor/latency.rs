@@ -1,0 +1,65 @@
+//! Findings about disks and links that are much slower than the others. Nodes time calls too, which tells the two apart.
+
+use super::{disks, note};
+use crate::finding::FindingCode::{DiskLagging, LinkLagging};
+use crate::health::Finding;
+use crate::message::ClusterStatus;
+use ringfort_wire::message::DiskLatency;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn mean_ms(it: &DiskLatency) -> u64 {
+    it.total_us / it.calls.max(1) / 1_000
+}
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let (mut series, mut at_node) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for process in super::processes::running(status) {
+        for it in process.report.latencies.iter().filter(|it| it.calls > 0) {
+            let equals = series.entry((!it.is_at_node, &it.kind)).or_default();
+            equals.push((&process.name, it));
+            at_node.extend(it.is_at_node.then(|| ((it.disk, &it.kind), mean_ms(it))));
+        }
+    }
+    let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+    for ((_, kind), mut equals) in series {
+        equals.sort_by_key(|it| mean_ms(it.1));
+        let usual = mean_ms(equals[(equals.len() - 1) / 3].1).max(1);
+        for (caller, it) in equals {
+            // One hiccup must not be enough.
+            if it.slow_calls < 3.max(it.calls / 2) || mean_ms(it) < 5 * usual {
+                continue;
+            }
+            let (id, mean) = (it.disk.to_string(), mean_ms(it));
+            let mut nodes = status.nodes.iter().filter(|node| node.uptime_s.is_some());
+            let found =
+                nodes.find_map(|node| Some(node).zip(node.disks.iter().find(|it| it.id == id)));
+            let Some((node, disk)) = found else { continue };
+            let figures = format!("a {kind} takes {mean} ms, against {usual} ms elsewhere");
+            let own = at_node.get(&(it.disk, kind)).copied().unwrap_or(0);
+            if it.is_at_node && named.insert(it.disk) {
+                let what = format!("{} is slow: {figures}.", disks::name(node, disk));
+                findings.push(note(
+                    DiskLagging,
+                    &id,
+                    what,
+                    DiskLagging.definition().remedy,
+                ));
+            } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
+                links
+                    .entry(&node.name)
+                    .or_default()
+                    .push(format!("From {caller}, {figures}."));
+            }
+        }
+    }
+    for (name, seen) in links {
+        let seen = seen[..seen.len().min(3)].join(" ");
+        let what = format!("The network to node {name} is slow, not its disks. {seen}");
+        findings.push(note(
+            LinkLagging,
+            name,
+            what,
+            LinkLagging.definition().remedy,
+        ));
+    }
+}

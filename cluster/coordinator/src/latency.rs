@@ -1,0 +1,140 @@
+//! Times the calls to each disk: for the request's timeline, for metrics, and for the health report.
+
+use crate::{Coordinator, metrics};
+use parking_lot::{Mutex, RwLock};
+use ringfort_ring::id::DiskId;
+use ringfort_wire::message::{DiskLatency, Request};
+use ringfort_wire::timeline::{Timeline, micros};
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::time::Instant;
+
+const KINDS: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
+/// How many of each second's calls a node times at its own end.
+const SAMPLES_MAX: u64 = 100;
+
+/// A disk's id, an index into [`KINDS`], and whether the disk's node measures.
+type Series = (u128, usize, bool);
+
+#[derive(Default)]
+pub(crate) struct Latencies {
+    /// This second's calls, slow calls, microseconds and errors.
+    counts: RwLock<BTreeMap<Series, [AtomicU64; 4]>>,
+    samples: AtomicU64,
+    /// Two sums that start over in turn. The first covers the last 30 to 60 seconds.
+    recent: Mutex<[BTreeMap<Series, DiskLatency>; 2]>,
+}
+
+/// Records a call when it is dropped, so that one which is cancelled for being slow counts too.
+pub struct CallTimer {
+    coordinator: Coordinator,
+    timeline: Option<Timeline>,
+    series: Series,
+    began: Instant,
+    has_failed: bool,
+}
+
+impl CallTimer {
+    pub fn end<T, E>(mut timer: Option<Self>, outcome: &Result<T, E>) {
+        if let Some(timer) = &mut timer {
+            timer.has_failed = outcome.is_err();
+        }
+    }
+}
+
+impl Drop for CallTimer {
+    fn drop(&mut self) {
+        let (took, disk) = (self.began.elapsed(), DiskId::from_u128(self.series.0));
+        if let Some(timeline) = &self.timeline {
+            let mut timings = timeline.0.lock();
+            timings.called += took;
+            timings.slowest = timings.slowest.max(Some((took, disk)));
+            if self.has_failed {
+                timings.failed_disks.insert(disk);
+            }
+        }
+        let add = |[calls, slow, time, errors]: &[AtomicU64; 4]| {
+            if self.has_failed {
+                return errors.fetch_add(1, Relaxed);
+            }
+            slow.fetch_add(u64::from(took.as_millis() >= 50), Relaxed);
+            time.fetch_add(micros(took), Relaxed);
+            calls.fetch_add(1, Relaxed)
+        };
+        let counts = &self.coordinator.inner.latencies.counts;
+        if counts.read().get(&self.series).map(add).is_none() {
+            add(counts.write().entry(self.series).or_default());
+        }
+    }
+}
+
+impl Coordinator {
+    /// Times a call that this process's node serves, if it belongs to the sample.
+    pub fn time_served(&self, request: &Request) -> Option<CallTimer> {
+        let samples = &self.inner.latencies.samples;
+        let timer = (samples.load(Relaxed) < SAMPLES_MAX).then(|| self.time(request, None))??;
+        samples.fetch_add(1, Relaxed);
+        Some(timer)
+    }
+
+    pub(crate) fn time(&self, request: &Request, timeline: Option<Timeline>) -> Option<CallTimer> {
+        let (to, kind) = match request {
+            Request::Read(it) => (it.to, 0),
+            Request::Accept(it) => (it.to, 1),
+            Request::FetchChunk(it) => (it.to, 2),
+            Request::FetchSealedChunk(it) => (it.range.to, 2),
+            Request::StoreChunk(it) => (it.to, 3),
+            Request::StoreSealedChunk(it) => (it.0.to, 3),
+            Request::Prepare(it) => (it.to, 4),
+            Request::ReadParts(it) => (it.to, 4),
+            Request::LinkChunk(it) => (it.to, 4),
+            Request::List(it) => (it.shards.first()?.to, 4),
+            Request::CompareList(it) => (it.list.shards.first()?.to, 4),
+            _ => return None,
+        };
+        Some(CallTimer {
+            coordinator: self.clone(),
+            series: (u128::from_be_bytes(to.disk.0), kind, timeline.is_none()),
+            timeline,
+            began: Instant::now(),
+            has_failed: false,
+        })
+    }
+
+    /// Call it every second.
+    pub(crate) fn publish_latencies(&self, round: u32) {
+        let (latencies, layout) = (&self.inner.latencies, self.layout());
+        latencies.samples.store(0, Relaxed);
+        let counts = take(&mut *latencies.counts.write());
+        let mut recent = latencies.recent.lock();
+        if round.is_multiple_of(30) {
+            recent[0] = take(&mut recent[1]);
+        }
+        for (series, counts) in counts {
+            let (disk, kind, is_at_node) = (DiskId::from_u128(series.0), KINDS[series.1], series.2);
+            let [calls, slow_calls, total_us, errors] = counts.map(AtomicU64::into_inner);
+            if !is_at_node && let Some(node) = layout.as_ref().and_then(|it| it.node_of(disk)) {
+                metrics::disk_calls(&node.name, disk, kind, [calls, total_us, errors]);
+            }
+            // The other calls differ too much to be compared.
+            for sums in recent.iter_mut().filter(|_| kind != "other") {
+                let sum = sums.entry(series).or_default();
+                (sum.disk, sum.kind, sum.is_at_node) = (disk, kind.to_owned(), is_at_node);
+                sum.calls += calls;
+                sum.slow_calls += slow_calls;
+                sum.total_us += total_us;
+            }
+        }
+    }
+
+    /// What this process has measured in the last 30 to 60 seconds. Of many disks elsewhere, only the slowest and a sample.
+    pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
+        let mut all = Vec::from_iter(self.inner.latencies.recent.lock()[0].values().cloned());
+        all.sort_by_key(|it| it.total_us / it.calls.max(1));
+        let (step, ranked) = (all.len() / 200 + 1, all.into_iter().rev().enumerate());
+        let kept =
+            ranked.filter(|(rank, it)| it.is_at_node || *rank < 20 || rank.is_multiple_of(step));
+        kept.map(|it| it.1).collect()
+    }
+}

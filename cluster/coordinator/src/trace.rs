@@ -1,0 +1,155 @@
+//! Carries this process's traced requests to the boards of the control set, and reads those (docs/internals/design/trace.md).
+
+use crate::Coordinator;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use ringfort_ring::id::NodeId;
+use ringfort_ring::level::Level;
+use ringfort_wire::link::Pulse;
+use ringfort_wire::message::{
+    Call, ReportTraceRequest, TracePage, TraceQuery, TraceTotals, TracedRequest,
+};
+use ringfort_wire::task::boxed;
+use ringfort_wire::trace::{Severity, TraceBoard};
+use std::mem::take;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// A process's side of tracing.
+#[derive(Default)]
+pub struct Tracer {
+    /// Counts the exchanges: a clock that costs a request nothing.
+    pub round: AtomicU32,
+    pub is_watched: AtomicBool,
+    /// This round's requests of each severity.
+    counts: [AtomicU32; 3],
+    unsent: Mutex<ReportTraceRequest>,
+    /// For this process's own readers, who thus need no control node.
+    board: Mutex<TraceBoard>,
+}
+
+impl Tracer {
+    /// Counts a request, and returns how many like it this round has had before.
+    pub fn count(&self, severity: Severity) -> u32 {
+        self.counts[severity as usize].fetch_add(1, Relaxed)
+    }
+
+    /// Offers a request to the watches. Never waits for a reader.
+    pub fn record(&self, mut request: TracedRequest, added: &TraceTotals, is_kept: bool) {
+        let mut unsent = self.unsent.lock();
+        request.gateway.clone_from(&unsent.gateway);
+        for (query, page) in &mut unsent.pages {
+            page.add(query, &request, added);
+        }
+        unsent.kept.extend(is_kept.then_some(request));
+    }
+}
+
+impl Coordinator {
+    pub fn tracer(&self) -> &Tracer {
+        &self.inner.tracer
+    }
+
+    /// Reports requests and learns of watches, every second.
+    #[boxed]
+    pub async fn report_traces(self) {
+        let (tracer, pulse) = (self.tracer(), Pulse::new(self.environment().now_ms()));
+        // Each watch's page goes to one board, so that no reader gets it twice. `None` is this process's own.
+        let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
+        loop {
+            self.publish_latencies(tracer.round.fetch_add(1, Relaxed));
+            tracer.counts.iter().for_each(|it| it.store(0, Relaxed));
+            let report = self.take_report();
+            let report_for = |board| {
+                let mut part = report.clone();
+                part.pages
+                    .retain(|it| routes.contains(&(it.0.clone(), board)));
+                part
+            };
+            let own = tracer.board.lock().report(report_for(None), Instant::now());
+            let mut wanted = Vec::from_iter(own.into_iter().map(|query| (query, None)));
+            let mut lost = Vec::new();
+            for (node, reply) in self.ask_boards(|node| report_for(Some(node))).await {
+                if reply.is_none() {
+                    lost.extend(report_for(Some(node)).pages);
+                }
+                for query in reply.unwrap_or_default() {
+                    if !wanted.iter().any(|it| it.0 == query) {
+                        wanted.push((query, Some(node)));
+                    }
+                }
+            }
+            routes = wanted;
+            {
+                let pages = &mut tracer.unsent.lock().pages;
+                let mut earlier = take(pages);
+                for (query, _) in &routes {
+                    let begun = earlier.iter_mut().find(|it| it.0 == *query);
+                    let mut page = begun.map(|it| take(&mut it.1)).unwrap_or_default();
+                    let lost = lost.iter().find(|it| it.0 == *query);
+                    page.dropped += lost.map_or(0, |it| it.1.matched());
+                    page.gateways.insert(report.gateway.clone());
+                    pages.push((query.clone(), page));
+                }
+            }
+            tracer.is_watched.store(!routes.is_empty(), Relaxed);
+            ringfort_jobs::report::pass_finished();
+            pulse.wait(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn take_report(&self) -> ReportTraceRequest {
+        let layout = self.layout();
+        let mut nodes = layout.iter().flat_map(|layout| &layout.nodes);
+        let node = nodes.find(|node| self.inner.transport.is_local(node.id));
+        let gateway = self.inner.gateway.get().map(|it| &it.1);
+        let name = gateway.or(node.map(|node| &node.name));
+        let mut unsent = self.tracer().unsent.lock();
+        unsent.gateway = name.cloned().unwrap_or_default();
+        let pages = unsent.pages.iter_mut();
+        ReportTraceRequest {
+            pages: pages.map(|it| (it.0.clone(), take(&mut it.1))).collect(),
+            gateway: unsent.gateway.clone(),
+            kept: take(&mut unsent.kept),
+        }
+    }
+
+    /// What all boards have for a query, oldest first.
+    #[boxed]
+    pub async fn read_trace(&self, query: TraceQuery) -> TracePage {
+        let mut page = self.tracer().board.lock().read(&query, Instant::now());
+        let replies = self.ask_boards(|_| query.clone()).await;
+        let warning = match replies.iter().any(|it| it.1.is_none()) {
+            true => Some("a control node does not answer: requests may be missing"),
+            false if replies.is_empty() => {
+                Some("below feature level 5, only this process is traced")
+            }
+            false => None,
+        };
+        for other in replies.into_iter().filter_map(|it| it.1) {
+            if query.watch.is_some() {
+                page.merge(other);
+            } else if other.matched() >= page.matched() {
+                // Every board gets every kept request, so the fullest has missed the fewest.
+                page = other;
+            }
+        }
+        page.warnings.extend(warning.map(str::to_owned));
+        page.requests.sort_by_key(|request| request.at_ms);
+        page
+    }
+
+    async fn ask_boards<C: Call>(
+        &self,
+        request: impl Fn(NodeId) -> C,
+    ) -> Vec<(NodeId, Option<C::Reply>)> {
+        let layout = self.layout().filter(|layout| layout.level >= Level(5));
+        let mut calls = Vec::new();
+        for node in layout.map(|it| it.control_ids().0).unwrap_or_default() {
+            let call = timeout(Duration::from_secs(2), self.ask_node(node, request(node)));
+            calls.push(async move { (node, call.await.ok().and_then(Result::ok)) });
+        }
+        join_all(calls).await
+    }
+}

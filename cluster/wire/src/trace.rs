@@ -1,0 +1,177 @@
+//! Filters, sums and keeps traced requests, in bounded memory. No IO.
+
+use crate::error::RATE_LIMITED;
+use crate::message::{ReportTraceRequest, TracePage, TraceQuery, TraceTotals, TracedRequest};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A watch ends if nobody reads it for this long.
+pub const WATCH_TTL: Duration = Duration::from_secs(10);
+const WATCHES_MAX: usize = 8;
+/// The most requests or sums in a page.
+const PAGE_MAX: usize = 500;
+/// How many requests of each [`Severity`] a board keeps.
+const KEPT_MAX: usize = 2_000;
+
+/// Why a request is kept. Each has its own limits, so that strangers cannot crowd out failures.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    Failed,
+    Slow,
+    Refused,
+}
+
+impl Severity {
+    /// For a request that is not both fast and successful.
+    pub fn of(status: u16, cause: &str) -> Self {
+        match status {
+            503 if cause.starts_with(RATE_LIMITED) => Self::Refused,
+            _ if !cause.is_empty() => Self::Failed,
+            500 | 503 => Self::Failed,
+            400.. => Self::Refused,
+            _ => Self::Slow,
+        }
+    }
+}
+
+impl TraceQuery {
+    fn matches(&self, request: &TracedRequest) -> bool {
+        let TracedRequest { caller, client, .. } = request;
+        let account = caller.split('/').next().unwrap_or_default();
+        let callers = [account, caller, client, &request.access_key_id];
+        let status = || request.status.to_string();
+        let is = |wanted: &Option<String>, test: &dyn Fn(&str) -> bool| {
+            wanted.as_deref().is_none_or(test)
+        };
+        is(&self.id, &|id| id.eq_ignore_ascii_case(&request.id))
+            && is(&self.bucket, &|bucket| bucket == request.bucket)
+            && is(&self.key, &|key| request.key.starts_with(key))
+            && is(&self.caller, &|caller| callers.contains(&caller))
+            && is(&self.status, &|it| {
+                status().starts_with(it.trim_end_matches('x'))
+            })
+            && request.totals.took_us() / 1_000 >= self.slower_than_ms.unwrap_or(0)
+    }
+}
+
+impl TraceTotals {
+    pub fn took_us(&self) -> u64 {
+        self.spent_us.values().sum()
+    }
+
+    /// Adds or subtracts, figure by figure.
+    pub fn combine(&mut self, other: &Self, with: fn(u64, u64) -> u64) {
+        self.requests = with(self.requests, other.requests);
+        self.errors = with(self.errors, other.errors);
+        self.bytes = with(self.bytes, other.bytes);
+        for (name, time) in &other.spent_us {
+            let own = self.spent_us.entry(name.clone()).or_default();
+            *own = with(*own, *time);
+        }
+    }
+
+    /// Such as `storage 90%, client 8%`.
+    pub fn shares(&self) -> String {
+        let took = self.took_us().max(1);
+        let mut parts = Vec::from_iter(self.spent_us.iter().filter(|it| *it.1 > took / 20));
+        parts.sort_by_key(|it| Reverse(it.1));
+        let share = |(name, time): (&String, &u64)| format!("{name} {}%", time * 100 / took);
+        Vec::from_iter(parts.into_iter().map(share)).join(", ")
+    }
+}
+
+impl TracePage {
+    /// Adds a request if it matches. Sums grow only by `added`, because a long request comes several times.
+    pub fn add(&mut self, query: &TraceQuery, request: &TracedRequest, added: &TraceTotals) {
+        match query.by.as_deref() {
+            _ if !query.matches(request) => {}
+            Some("bucket") => self.add_sum(request.bucket.clone(), added),
+            Some("caller") => self.add_sum(request.caller.clone(), added),
+            Some(_) => self.add_sum(format!("{}/{}", request.bucket, request.key), added),
+            None if self.requests.len() < PAGE_MAX => self.requests.push(request.clone()),
+            None => self.dropped += 1,
+        }
+    }
+
+    fn add_sum(&mut self, name: String, added: &TraceTotals) {
+        let sum = self.sums.entry(name).or_default();
+        sum.combine(added, u64::saturating_add);
+        if self.sums.len() > PAGE_MAX {
+            let mut sums = Vec::from_iter(std::mem::take(&mut self.sums));
+            sums.sort_by_cached_key(|(_, sum)| Reverse(sum.took_us()));
+            self.sums.extend(sums.drain(..PAGE_MAX / 2));
+            for (_, sum) in sums {
+                self.add_sum("(others)".to_owned(), &sum);
+            }
+        }
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        self.requests.extend(other.requests);
+        self.dropped += other.dropped + self.requests.len().saturating_sub(PAGE_MAX) as u64;
+        self.requests.truncate(PAGE_MAX);
+        self.gateways.extend(other.gateways);
+        self.warnings.extend(other.warnings);
+        for (name, sum) in other.sums {
+            self.add_sum(name, &sum);
+        }
+    }
+
+    /// How many requests have matched.
+    pub fn matched(&self) -> u64 {
+        let summed: u64 = self.sums.values().map(|sum| sum.requests).sum();
+        summed + self.dropped + self.requests.len() as u64
+    }
+}
+
+/// Where gateways, which nobody can call, leave requests for readers.
+#[derive(Default)]
+pub struct TraceBoard {
+    kept: [VecDeque<TracedRequest>; 3],
+    watches: Vec<(TraceQuery, TracePage, Instant)>,
+    heard: BTreeMap<String, Instant>,
+}
+
+impl TraceBoard {
+    /// Takes a report, and returns what readers are watching.
+    pub fn report(&mut self, report: ReportTraceRequest, now: Instant) -> Vec<TraceQuery> {
+        self.watches.retain(|watch| now - watch.2 < WATCH_TTL);
+        self.heard.retain(|_, at| (now - *at).as_secs() < 600);
+        self.heard.insert(report.gateway, now);
+        for request in report.kept {
+            let severity = Severity::of(request.status, &request.cause);
+            self.kept[severity as usize].truncate(KEPT_MAX - 1);
+            self.kept[severity as usize].push_front(request);
+        }
+        for (query, page) in report.pages {
+            if let Some(watch) = self.watches.iter_mut().find(|it| it.0 == query) {
+                watch.1.merge(page);
+            }
+        }
+        self.watches.iter().map(|watch| watch.0.clone()).collect()
+    }
+
+    /// Searches the kept requests, or starts or continues a watch.
+    pub fn read(&mut self, query: &TraceQuery, now: Instant) -> TracePage {
+        let mut page = TracePage::default();
+        if query.watch.is_none() {
+            for request in self.kept.iter().flatten() {
+                page.add(query, request, &request.totals);
+            }
+        } else if let Some(watch) = self.watches.iter_mut().find(|it| it.0 == *query) {
+            (page, watch.2) = (std::mem::take(&mut watch.1), now);
+        } else if self.watches.len() < WATCHES_MAX {
+            self.watches.push((query.clone(), page.clone(), now));
+        } else {
+            let warning = format!("{WATCHES_MAX} other traces are running: end one of them");
+            page.warnings.insert(warning);
+        }
+        for (name, _) in self.heard.iter().filter(|it| now - *it.1 > WATCH_TTL) {
+            let warning = format!("{name} has stopped reporting: its requests may be missing");
+            page.warnings.insert(warning);
+        }
+        page
+    }
+}

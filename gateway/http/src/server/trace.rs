@@ -1,0 +1,126 @@
+//! Hands a request to the tracer if it is slow, fails or is watched. Like the audit log, it never quotes headers, queries or bodies.
+
+use crate::outcomes::Outcome;
+use super::audit::RequestLog;
+use crate::state::Gateway;
+use ringfort_coordinator::Coordinator;
+use ringfort_ring::id::DiskId;
+use ringfort_wire::message::{TraceTotals, TracedRequest};
+use ringfort_wire::timeline::{WaitGuard, micros};
+use ringfort_wire::trace::Severity;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// How many requests of each [`Severity`] are kept in a second.
+const KEPT_MAX: [u32; 3] = [100, 50, 20];
+/// How many are logged.
+const LOGGED_MAX: [u32; 3] = [5, 2, 0];
+
+/// A request whose answer is on its way. It ends when this is dropped.
+pub(super) struct Answering {
+    pub(super) log: RequestLog,
+    pub(super) gateway: Arc<Gateway>,
+    pub(super) client_wait: Option<WaitGuard>,
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        self.log.trace_end(&self.gateway);
+    }
+}
+
+impl RequestLog {
+    fn took(&self) -> Duration {
+        self.began.map_or(Duration::ZERO, |began| began.elapsed())
+    }
+
+    /// Shows a long request to the watches every few seconds.
+    pub(super) fn trace_progress(&mut self, coordinator: &Coordinator) {
+        let round = coordinator.tracer().round.load(Relaxed);
+        if round.wrapping_sub(*self.traced_round.get_or_insert(round)) >= 3 {
+            self.traced_round = Some(round);
+            self.trace(coordinator, self.describe(coordinator, 0), false);
+        }
+    }
+
+    pub(super) fn trace_end(&mut self, gateway: &Gateway) {
+        let coordinator = gateway.coordinator();
+        let (tracer, cause) = (coordinator.tracer(), self.timeline.0.lock().cause.clone());
+        // A second, and another for each 20 MB.
+        let is_slow = micros(self.took()) >= 1_000_000 + self.bytes / 20;
+        let severity = Severity::of(self.status, cause.as_deref().unwrap_or(""));
+let is_cut = self.status < 400 && cause.is_some() && self.method.is_safe();
+gateway.outcomes.record(Outcome { is_write: !self.method.is_safe(), is_signed: self.signer.is_some(),
+status: if is_cut { 500 } else { self.status }, code: self.code, cause: cause.as_deref().unwrap_or(self.code) });
+        let rank = match is_slow || severity != Severity::Slow {
+            true => tracer.count(severity),
+            false => u32::MAX,
+        };
+        let is_kept = rank < KEPT_MAX[severity as usize];
+        if !is_kept && !tracer.is_watched.load(Relaxed) {
+            return;
+        }
+        let request = self.describe(coordinator, self.status);
+        if rank < LOGGED_MAX[severity as usize] {
+            tracing::warn!(
+                request_id = %request.id,
+                operation = request.operation,
+                why = cause.is_some().then_some(request.cause.as_str()),
+                took_ms = request.totals.took_us() / 1_000,
+                spent = request.totals.shares(),
+                slowest_disk = request.slowest_disk,
+                "a request {}", if severity == Severity::Failed { "failed" } else { "was slow" }
+            );
+        }
+        self.trace(coordinator, request, is_kept);
+    }
+
+    fn trace(&mut self, coordinator: &Coordinator, request: TracedRequest, is_kept: bool) {
+        let mut added = request.totals.clone();
+        added.combine(&self.traced, u64::saturating_sub);
+        if request.status == 0 {
+            self.traced = request.totals.clone();
+        }
+        coordinator.tracer().record(request, &added, is_kept);
+    }
+
+    fn describe(&self, coordinator: &Coordinator, status: u16) -> TracedRequest {
+        let (layout, mut timings) = (coordinator.layout(), self.timeline.0.lock());
+        let name = |disk: &DiskId| {
+            let node = layout.as_ref().and_then(|layout| layout.node_of(*disk));
+            [node.map_or("", |it| &it.name), &hex::encode(&disk.0[..4])].join("/")
+        };
+        let mut cause = String::from_iter(timings.cause.iter().flat_map(|it| it.chars()).take(400));
+        if !cause.is_empty() && !timings.failed_disks.is_empty() {
+            let disks = Vec::from_iter(timings.failed_disks.iter().take(6).map(name));
+            cause += &format!(" (calls to {} failed)", disks.join(", "));
+        }
+        let caller = self
+            .signer
+            .as_ref()
+            .map(|it| [&it.owner, it.user_name()].join("/"));
+        TracedRequest {
+            id: self.request_id.clone(),
+            at_ms: coordinator.environment().now_ms(),
+            gateway: String::new(),
+            operation: self.operation().to_owned(),
+            bucket: self.bucket.as_ref().map_or("", |it| it.as_str()).to_owned(),
+            key: self.key.as_ref().map_or("", |it| it.as_str()).to_owned(),
+            caller: caller.unwrap_or_else(|| "anonymous".to_owned()),
+            access_key_id: self.access_key_id.clone().unwrap_or_default(),
+            client: self.peer.client(self.origin.address).into_owned(),
+            status,
+            code: self.code.to_owned(),
+            cause,
+            slowest_disk: timings.slowest.map(|it| name(&it.1)).unwrap_or_default(),
+            slowest_call_us: timings.slowest.map_or(0, |it| micros(it.0)),
+            totals: TraceTotals {
+                requests: u64::from(status > 0),
+                errors: u64::from(status >= 400),
+                bytes: self.bytes,
+                spent_us: timings.divide(self.took()),
+            },
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Connects the audit log to its targets.
+
+use super::{Parts, Plan, Process};
+use crate::failure::Failure;
+use crate::settings::minio_variables::MinioVariables;
+use ringfort_admin_api::{doctor::AUDIT_JOB, target::TargetDefinition};
+use ringfort_catalog::audit::{AUDIT_SINK, AuditRecord};
+use ringfort_gateway::config::AuditTarget;
+use tokio::time::{Duration, Instant, sleep};
+
+impl Plan {
+    /// Adds the audit webhooks that MinIO's variables enable.
+    pub(crate) fn add_webhooks(&mut self, variables: &mut MinioVariables) -> Result<(), Failure> {
+        for suffix in variables.suffixes("MINIO_AUDIT_WEBHOOK_ENABLE") {
+            let name = |part| format!("MINIO_AUDIT_WEBHOOK_{part}{suffix}");
+            if variables.take_switch(&name("ENABLE"))? {
+                let definition = TargetDefinition {
+                    url: variables.take(&name("ENDPOINT")).unwrap_or_default(),
+                    token: variables.take(&name("AUTH_TOKEN")),
+                    // MinIO's receivers check no signature.
+                    signing_secret: Some(hex::encode(self.environment.random_id())),
+                    ..TargetDefinition::default()
+                };
+                let refuse = |why| Failure::usage(format!("{}: {why}", name("ENDPOINT")));
+                let target = AuditTarget::new(name("ENDPOINT"), Some(definition));
+                self.audit_targets.push(target.map_err(refuse)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Process {
+    pub(super) fn start_audit_log(&self, parts: &Parts) {
+        let (targets, environment) = (
+            self.plan.audit_targets.clone(),
+            self.plan.environment.clone(),
+        );
+        let sink = move |mut record: AuditRecord| {
+            let id = hex::encode(environment.random_id());
+            record["id"] = id.as_str().into();
+            record["timestamp"] = ringfort_s3::time::iso8601(environment.now_ms()).into();
+            let record = record.to_string();
+            targets.iter().for_each(|target| target.push(&id, &record));
+        };
+        for target in self.plan.audit_targets.iter().cloned() {
+            AUDIT_SINK.get_or_init(|| Box::new(sink.clone()));
+            let (jobs, notifier) = (
+                parts.gateway.coordinator().jobs(),
+                parts.gateway.notifier().clone(),
+            );
+            let jobs = jobs.for_subject(target.name.clone());
+            let send = move || notifier.clone().send_audit_log(target.clone());
+            jobs.spawn(AUDIT_JOB, &self.stops, send);
+        }
+    }
+
+    pub(super) async fn flush_audit_log(&self) {
+        let began = Instant::now();
+        for target in &self.plan.audit_targets {
+            while target.unsent_bytes() > 0 && began.elapsed().as_secs() < 5 {
+                sleep(Duration::from_millis(50)).await;
+            }
+            if let bytes @ 1.. = target.unsent_bytes() {
+                tracing::error!(to = target.name, bytes, "unsent audit records are lost");
+            }
+        }
+    }
+}
