@@ -128,3 +128,27 @@ impl Timings {
 pub fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn overlapping_waits_count_once() {
+        let timeline = Timeline::default();
+        let wait = |kind: Wait, ms| kind.on(tokio::time::sleep(Duration::from_millis(ms)));
+        let work = async {
+            let task = tokio::spawn(Timeline::inherit(wait(Wait::Queue, 50)));
+            tokio::join!(wait(Wait::Client, 20), wait(Wait::Client, 10));
+            task.await.unwrap();
+        };
+        timeline.clone().scope(work).await;
+        let mut timings = timeline.0.lock();
+        timings.called = Duration::from_millis(9);
+        let parts = format!("{:?}", timings.divide(Duration::from_millis(60)));
+        assert_eq!(
+            parts,
+            r#"{"client": 20000, "gateway": 1000, "queue": 30000, "storage": 9000}"#
+        );
+    }
+}

@@ -175,3 +175,60 @@ impl TraceBoard {
         page
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(key: usize, status: u16) -> TracedRequest {
+        let mut request = TracedRequest {
+            key: key.to_string(),
+            status,
+            ..TracedRequest::default()
+        };
+        request.totals.requests = 1;
+        request.totals.spent_us.insert("storage".into(), 1);
+        request
+    }
+
+    #[test]
+    fn a_page_is_bounded_but_counts_everything_and_keeps_the_hot_key() {
+        for by in [None, Some("key".to_owned())] {
+            let query = TraceQuery {
+                by,
+                ..TraceQuery::default()
+            };
+            let mut page = TracePage::default();
+            for key in 0..3_000_usize {
+                let request = request(if key.is_multiple_of(10) { 9_999 } else { key }, 200);
+                page.add(&query, &request, &request.totals);
+            }
+            page.merge(page.clone());
+            assert_eq!(page.matched(), 6_000);
+            assert!(page.requests.len() + page.sums.len() <= PAGE_MAX);
+            assert!(query.by.is_none() || page.sums["/9999"].requests == 600);
+        }
+    }
+
+    #[test]
+    fn refusals_crowd_out_no_failure_and_unread_watches_end() {
+        let (mut board, now) = (TraceBoard::default(), Instant::now());
+        let mut query = TraceQuery::default();
+        for number in 0..=WATCHES_MAX {
+            query.watch = Some(number.to_string());
+            assert_eq!(
+                board.read(&query, now).warnings.is_empty(),
+                number < WATCHES_MAX
+            );
+        }
+        let mut report = ReportTraceRequest::default();
+        report.kept.push(request(0, 503));
+        report.kept.extend((0..3_000).map(|key| request(key, 403)));
+        assert!(board.report(report, now + WATCH_TTL).is_empty());
+        let page = board.read(&TraceQuery::default(), now + WATCH_TTL);
+        assert_eq!(
+            (page.requests[0].status, page.matched()),
+            (503, KEPT_MAX as u64 + 1)
+        );
+    }
+}

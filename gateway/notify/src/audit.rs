@@ -137,3 +137,16 @@ impl Notifier {
         clients.current(stored, &to.name, None, connect).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_queue_counts_what_it_loses() {
+        let (target, record) = (AuditTarget::default(), "x".repeat(1 << 20));
+        (0..20).for_each(|_| target.push("id", &record));
+        assert_eq!(target.unsent_bytes(), QUEUE_BYTES_MAX);
+        assert_eq!(target.queue.lock().lost, 4);
+    }
+}

@@ -28,6 +28,8 @@ const TITLES: Record<string, string> = {
   "fetch-chunks": "Fetching missing replicas",
   "fetch-layout": "Fetching the layout",
   "finalize-snapshots": "Settling snapshots",
+  "send-audit-log": "Sending the audit log",
+  trace: "Tracing requests",
   import: "Importing",
   lifecycle: "Applying lifecycle rules",
   "monitor-disks": "Watching the disks",

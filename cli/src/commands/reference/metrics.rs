@@ -48,8 +48,8 @@ const SECTIONS: &[(&[&str], &str)] = &[
     (&["sweep"], "Sweeps"),
     (&["gc_"], "Garbage collection"),
     (
-        &["wire_"],
-        "Between processes\n\n`lane` is `metadata`, `chunks` or `repair`; `request` is a message kind. Calls within a process do not count.",
+        &["wire_", "peer_"],
+        "Between processes\n\n`lane` is `metadata`, `chunks` or `repair`; `request` is a message kind. Calls within a process count only for `peer_`.",
     ),
     (&[""], "Others"),
 ];

@@ -1,7 +1,7 @@
 //! Hands a request to the tracer if it is slow, fails or is watched. Like the audit log, it never quotes headers, queries or bodies.
 
-use crate::outcomes::Outcome;
 use super::audit::RequestLog;
+use crate::outcomes::Outcome;
 use crate::state::Gateway;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
@@ -50,9 +50,14 @@ impl RequestLog {
         // A second, and another for each 20 MB.
         let is_slow = micros(self.took()) >= 1_000_000 + self.bytes / 20;
         let severity = Severity::of(self.status, cause.as_deref().unwrap_or(""));
-let is_cut = self.status < 400 && cause.is_some() && self.method.is_safe();
-gateway.outcomes.record(Outcome { is_write: !self.method.is_safe(), is_signed: self.signer.is_some(),
-status: if is_cut { 500 } else { self.status }, code: self.code, cause: cause.as_deref().unwrap_or(self.code) });
+        let is_cut = self.status < 400 && cause.is_some() && self.method.is_safe();
+        gateway.outcomes.record(Outcome {
+            is_write: !self.method.is_safe(),
+            is_signed: self.signer.is_some(),
+            status: if is_cut { 500 } else { self.status },
+            code: self.code,
+            cause: cause.as_deref().unwrap_or(self.code),
+        });
         let rank = match is_slow || severity != Severity::Slow {
             true => tracer.count(severity),
             false => u32::MAX,
@@ -89,7 +94,11 @@ status: if is_cut { 500 } else { self.status }, code: self.code, cause: cause.as
         let (layout, mut timings) = (coordinator.layout(), self.timeline.0.lock());
         let name = |disk: &DiskId| {
             let node = layout.as_ref().and_then(|layout| layout.node_of(*disk));
-            [node.map_or("", |it| &it.name), &hex::encode(&disk.0[..4])].join("/")
+            [
+                node.map_or("", |it| it.name.as_str()),
+                &hex::encode(&disk.0[..4]),
+            ]
+            .join("/")
         };
         let mut cause = String::from_iter(timings.cause.iter().flat_map(|it| it.chars()).take(400));
         if !cause.is_empty() && !timings.failed_disks.is_empty() {
@@ -99,7 +108,7 @@ status: if is_cut { 500 } else { self.status }, code: self.code, cause: cause.as
         let caller = self
             .signer
             .as_ref()
-            .map(|it| [&it.owner, it.user_name()].join("/"));
+            .map(|it| [it.owner.as_str(), it.user_name()].join("/"));
         TracedRequest {
             id: self.request_id.clone(),
             at_ms: coordinator.environment().now_ms(),

@@ -83,5 +83,6 @@ pub mod trace;
 mod upgrade;
 mod versions;
 mod views;
+mod watcher;
 pub mod workload;
 mod wrong_clocks;

@@ -101,6 +101,7 @@ impl Parts {
                 parts.push(Box::<super::copies::Copies>::default());
             }
             parts.push(Box::new(super::views::Views));
+            parts.push(Box::<super::watcher::Watcher>::default());
         }
         if !settings.features.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
             parts.push(Box::new(super::health::Health::new(

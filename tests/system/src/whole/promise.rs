@@ -59,6 +59,7 @@ promises! {
     ExportMatches: "an export plans no change",
     ExtractMatches: "the disks alone give what the cluster serves",
     SearchMatches: "a search finds what is listed",
+    TraceMatches: "a trace shows each request of every gateway once, and the cause of each 503",
 
     // Objects
     VersionsStay: "a version stays until it is deleted or expires",

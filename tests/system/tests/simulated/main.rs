@@ -29,6 +29,7 @@ mod simulation;
 mod stale_buckets;
 mod stamps;
 mod tiers;
+mod trace;
 mod verify;
 mod versions;
 

@@ -18,8 +18,8 @@ use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::foreign::ANOTHER_CLUSTER;
-use ringfort_wire::message::{PinState, PinStatus};
 use ringfort_wire::message::DiskLatency;
+use ringfort_wire::message::{PinState, PinStatus};
 
 /// Beyond every limit, in seconds or in milliseconds.
 const LONG: u64 = 1_000_000;
@@ -31,6 +31,8 @@ fn pin(state: PinState) -> PinStatus {
         disks: 3,
         state,
     }
+}
+
 fn lag(it: &mut ClusterStatus, is_at_node: bool) {
     let mut process = ringfort_wire::message::ProcessState::default();
     for (id, total_us) in [(1, 900_000), (2, 9_000)] {
