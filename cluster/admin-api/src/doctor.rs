@@ -68,7 +68,6 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     jobs::look,
     log::look,
     control::restored,
-    restore::look,
     latency::look,
 ];
 
