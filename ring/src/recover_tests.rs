@@ -305,3 +305,41 @@ fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
     }
     assert_eq!(met.len(), 5, "{met:?}");
 }
+
+#[test]
+fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
+    use crate::restore::{PartitionCopy, PastRow, choose_copies, is_perhaps_deleted};
+    let at = |ms| crate::ballot::Ballot::last_at(crate::hlc::Timestamp::from_ms(ms));
+    let (disks, first) = ([1, 2].map(crate::id::DiskId::from_u128), Epoch(1));
+    let members = disks.map(|disk| Replica {
+        disk,
+        joined: Epoch(8),
+    });
+    let past = PastRow {
+        epoch: first,
+        joined: first,
+        holders: disks.to_vec(),
+    };
+    // The first disk holds a row of time 10, and the second lacks it.
+    for (floors, is_full, joined, is_doubted) in [
+        ([5, 20], true, first, true),
+        ([5, 9], true, first, false),
+        ([20, 20], true, first, false),
+        ([5, 20], false, first, false),
+        ([5, 20], true, Epoch(8), false),
+    ] {
+        let copy = |(disk, floor)| PartitionCopy {
+            disk,
+            joined,
+            floor: at(floor),
+            past: is_full.then(|| past.clone()),
+        };
+        let mut copies: Vec<_> = disks.into_iter().zip(floors).map(copy).collect();
+        choose_copies(&members, &mut copies);
+        assert_eq!(
+            is_perhaps_deleted(&copies, &[(at(10), disks[0])]),
+            is_doubted,
+            "{copies:?}"
+        );
+    }
+}

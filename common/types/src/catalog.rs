@@ -48,6 +48,21 @@ mod tests {
     use ringfort_ring::level::Level;
 
     #[test]
+    fn only_credentials_are_set_aside() {
+        let row = |bucket, name: &str| RowKey::object(bucket, ObjectKey::parse(name).unwrap());
+        for name in ["key/AK", "identity/root/role/ci", "secret/site"] {
+            let aside = row(BucketId::SYSTEM, &format!("unconfirmed/{name}"));
+            assert_eq!(set_aside(&aside), None);
+            assert_eq!(set_aside(&row(BucketId::SYSTEM, name)), Some(aside));
+            assert_eq!(set_aside(&row(BucketId([7; 16]), name)), None);
+        }
+        // A policy may deny, so hiding it could widen rights.
+        for name in ["identity/role/policy/role", "bucket/key"] {
+            assert_eq!(set_aside(&row(BucketId::SYSTEM, name)), None);
+        }
+    }
+
+    #[test]
     fn only_a_record_of_a_known_version_has_an_id() {
         let record = [&[1][..], &[7; 16], b"rest"].concat();
         assert_eq!(bucket_id(&record), Some(BucketId([7; 16])));

@@ -215,6 +215,32 @@ fn a_recovery_is_reported_before_any_later_event() {
 }
 
 #[test]
+fn a_subscription_skips_the_eras_that_a_restore_leaves_out() {
+    use ringfort_tests::whole::restore::{Backup, options, recoverer, start_from};
+    on_store(Versioning::Enabled, async |store| {
+        let (sink, cluster) = (store.subscribe("sink").await, &store.cluster);
+        sink.set_down(true);
+        let before = store.send(0, Method::PUT, "before").await;
+        pass_ms(2_000).await;
+        let backups = [0, 1, 2].map(|it| Backup::snapshot(cluster, it).unwrap());
+        start_from(cluster, &backups, false).await.unwrap();
+        recoverer(cluster, 0)
+            .unwrap()
+            .carry_out(&options())
+            .await
+            .unwrap();
+        sink.set_down(false);
+        pass_ms(30_000).await;
+        let after = store.send(0, Method::PUT, "after").await;
+        pass_ms(5_000).await;
+        assert_eq!(
+            (named(&sink.events()), sink.gaps()),
+            (vec![before, after], vec![Gap::Recovered])
+        );
+    });
+}
+
+#[test]
 fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
     on_store(Versioning::Enabled, async |store| {
         set_day(&store.cluster, Duration::from_secs(4));
