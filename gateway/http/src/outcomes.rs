@@ -46,7 +46,8 @@ impl Outcomes {
         let is_throttled =
             || it.code == ErrorCode::SlowDown.as_str() && !it.cause.contains("disks are full");
         match it.status {
-            ..400 => series.lock().succeed(),
+            // No request waits to count its success.
+            ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
             500 if it.is_signed => series.lock().fail(it.cause),
             503 if !is_throttled() && !it.cause.contains("concurrent writes") => {
                 series.lock().fail(it.cause)
