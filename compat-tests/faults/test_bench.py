@@ -71,3 +71,13 @@ def test_small_requests_succeed_at_a_fixed_rate_during_background_work():
     done = subprocess.run([*argv, "--ringfort", BINARY, "--seconds", "2", "--objects", "4"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert all(case in done.stdout for case in ("| rebuild | put-4k", "| conversion | get-4k", "Added round trips"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/fuse"), reason="an emulated disk needs root and /dev/fuse")
+def test_cold_reads_cost_disk_time_and_the_emulated_disk_goes_away(tmp_path):
+    argv = [sys.executable, COMPARE.with_name("disk_time.py"), "--ringfort", BINARY, "--objects", "100", "--large-objects", "0"]
+    done = subprocess.run([*argv, "--case", "get-32k"], capture_output=True, text=True, env={**os.environ, "TMPDIR": str(tmp_path)})
+    assert done.returncode == 0, done.stderr
+    _, case, disk_ms, seeks, *_ = done.stdout.splitlines()[-1].split(" | ")
+    assert case == "get-32k" and float(disk_ms) > 0 and float(seeks) > 0
+    assert not list(tmp_path.iterdir())

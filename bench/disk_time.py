@@ -1,0 +1,190 @@
+#!/usr/bin/env python3
+"""Measures how long emulated disks work per request, with cold caches and random keys. Needs what emulated_disk.py needs."""
+
+import argparse
+import hashlib
+import os
+import random
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+from pathlib import Path
+from types import SimpleNamespace
+from typing import NamedTuple
+
+from cpu_per_request import KIB, MIB, Client
+from emulated_disk import Disk, emulated_disk
+from harness.cluster import READY_SECONDS, Keys, http_status
+from harness.ports import free_ports
+from harness.process import ManagedProcess, wait_until
+
+KEYS = Keys("disk-time", "disk-time-secret")
+SMALL_BYTES, LARGE_BYTES = 32 * KIB, 32 * MIB
+BODY = os.urandom(LARGE_BYTES)
+CASES = ("get-32k", "head", "list", "get-32m", "rebuild", "put-32k", "put-32m", "delete")
+
+
+class Request(NamedTuple):
+    method: str
+    path: str
+    size: int = 0
+    query: tuple[tuple[str, str], ...] = ()
+
+
+def path_of(group: str, number: int) -> str:
+    name = hashlib.md5(f"{group} {number}".encode()).hexdigest()
+    return f"/bench/{name[:2]}/{name}"
+
+
+class Server:
+    """One process of Ringfort or MinIO, with a folder on each disk."""
+
+    def __init__(self, product: str, binary: str, disks: list[Disk], code: str | None, scratch: Path) -> None:
+        self.disks, self.folders = disks, [disk.path / "store" for disk in disks]
+        address, self.admin = (f"127.0.0.1:{port}" for port in free_ports(2))
+        self.endpoint = f"http://{address}"
+        if product == "minio":
+            flags = ["--address", address, "--certs-dir", str(scratch), *map(str, self.folders)]
+            env = {"MINIO_ROOT_USER": KEYS.access_key, "MINIO_ROOT_PASSWORD": KEYS.secret_key}
+            env |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_SCANNER_SPEED": "slowest"}
+            env |= {"MINIO_STORAGE_CLASS_STANDARD": f"EC:{code.partition('+')[2]}"} if code else {}
+            self.ready_url = f"{self.endpoint}/minio/health/cluster"
+        else:
+            flags = ["--listen", address, "--admin-listen", self.admin, "--verify-interval", "0"]
+            flags += [f"--data={folder}" for folder in self.folders] + ([f"--code={code}"] if code else [])
+            env = {"RINGFORT_ACCESS_KEY": KEYS.access_key, "RINGFORT_SECRET_KEY": KEYS.secret_key}
+            self.ready_url = f"{self.endpoint}/health/ready"
+        self.process = ManagedProcess(product, [binary, "server", *flags], scratch / "log", env={**os.environ, **env})
+
+    def start(self, kind: str) -> None:
+        """Starts with nothing in the page cache."""
+        for disk in self.disks:
+            disk.unmount()
+            disk.mount()
+            disk.set_kind(kind)
+        self.process.start()
+        wait_until(lambda: not self.process.is_alive or http_status(self.ready_url) == 200, "the server", READY_SECONDS)
+        if not self.process.is_alive:
+            sys.exit(f"the server has ended: {self.process.log_tail()}")
+
+    def stop(self) -> None:
+        for disk in self.disks:
+            disk.set_kind("fast")
+        self.process.terminate()
+
+    def client(self) -> Client:
+        return Client(SimpleNamespace(keys=KEYS, endpoints=[self.endpoint]))
+
+    def send(self, requests: list[Request], clients: int) -> int:
+        """Returns how many have failed."""
+
+        def send_share(first: int) -> int:
+            client = self.client()
+            return sum(client.try_to_send(it.method, it.path, it.query, BODY[: it.size])[0] >= 300 for it in requests[first::clients])
+
+        with ThreadPoolExecutor(clients) as pool:
+            return sum(pool.map(send_share, range(clients)))
+
+    def stored_records(self) -> float:
+        with closing(HTTPConnection(self.admin, timeout=60)) as connection:
+            connection.request("GET", "/metrics")
+            lines = connection.getresponse().read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(("ringfort_disk_rows{", "ringfort_disk_chunks{")))
+
+
+def counts(disks: list[Disk]) -> Counter[str]:
+    return sum((disk.counts() for disk in disks), Counter())
+
+
+def requests_of(case: str, small: int, large: int) -> tuple[list[Request], int]:
+    """The requests, and how many clients send them. They touch few of the small objects, so that most reads stay cold."""
+    some = random.Random(1).sample(range(small), min(400, small // 20))
+    return {
+        "get-32k": ([Request("GET", path_of("small", n)) for n in some], 16),
+        "head": ([Request("HEAD", path_of("small", n)) for n in some], 16),
+        "list": ([Request("GET", "/bench", query=(("list-type", "2"),))], 1),
+        "get-32m": ([Request("GET", path_of("large", n)) for n in range(large)], 1),
+        "put-32k": ([Request("PUT", path_of("new small", n), SMALL_BYTES) for n in some], 16),
+        "put-32m": ([Request("PUT", path_of("new large", n), LARGE_BYTES) for n in range(large)], 4),
+        "delete": ([Request("DELETE", path_of("small", n)) for n in some], 16),
+    }[case]
+
+
+def rebuild(server: Server, kind: str) -> tuple[Counter[str], float]:
+    """Empties the last disk. Returns what the others did until it was full again, and how long that took."""
+    records = server.stored_records()
+    server.stop()
+    shutil.rmtree(server.folders[-1])
+    server.folders[-1].mkdir()
+    (server.folders[-1] / "new-disk").touch()
+    server.start(kind)
+    before, began = counts(server.disks[:-1]), time.monotonic()
+    wait_until(lambda: server.stored_records() >= records, "the rebuild", 3600, 0.5)
+    return counts(server.disks[:-1]) - before, time.monotonic() - began
+
+
+def measure(server: Server, label: str, cases: list[str], args: argparse.Namespace) -> int:
+    """Prints a row for each case, and returns how many requests have failed."""
+    server.start("fast")
+    server.client().send("PUT", "/bench")
+    for group, count, size, clients in ("small", args.objects, SMALL_BYTES, 32), ("large", args.large_objects, LARGE_BYTES, 1):
+        if server.send([Request("PUT", path_of(group, n), size) for n in range(count)], clients):
+            sys.exit(f"cannot fill {label}: {server.process.log_tail()}")
+    failures = 0
+    for case in cases:
+        server.stop()
+        server.start(args.kind)
+        server.client().send("HEAD", "/bench")
+        if case == "rebuild":
+            used, seconds = rebuild(server, args.kind)
+            count, failed = args.objects + args.large_objects, 0
+        else:
+            requests, clients = requests_of(case, args.objects, args.large_objects)
+            before, began = counts(server.disks), time.monotonic()
+            count, failed = len(requests), server.send(requests, clients)
+            used, seconds = counts(server.disks) - before, time.monotonic() - began
+        totals = used["busy_us"] / 1000, used["seeks"], used["reads"], used["flushes"]
+        figures = " | ".join(f"{total / count:.2f}" if count else "-" for total in totals)
+        print(f"| {label} | {case} | {figures} | {count / seconds:.1f} | {failed} |", flush=True)
+        failures += failed
+    return failures
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    for product in "ringfort", "minio":
+        parser.add_argument(f"--{product}", action="append", default=[], metavar="BINARY", help="repeat it to compare builds")
+    parser.add_argument("--case", nargs="+", choices=CASES, help="default: all; only Ringfort on three disks or more rebuilds")
+    parser.add_argument("--kind", choices=("spinning", "cloud"), default="spinning")
+    parser.add_argument("--disks", type=int, choices=range(1, 9), default=1)
+    parser.add_argument("--code", metavar="K+M", help="an erasure code; without it, each product uses its default")
+    parser.add_argument("--objects", type=int, default=8000, help="of 32 KiB (default: 8000)")
+    parser.add_argument("--large-objects", type=int, default=8, help="of 32 MiB (default: 8)")
+    args = parser.parse_args()
+    servers = [(product, binary) for product in ("ringfort", "minio") for binary in getattr(args, product)]
+    if not servers:
+        parser.error("name a server with --ringfort or --minio")
+    if "rebuild" in (args.case or ()) and args.disks < 3:
+        parser.error("a rebuild needs --disks 3 or more")
+    print("| Server | Case | Disk ms | Seeks | Reads | Flushes | Per second | Failed |\n" + "|---" * 8 + "|")
+    failures = 0
+    for product, binary in servers:
+        can_rebuild = product == "ringfort" and args.disks >= 3
+        cases = [case for case in CASES if case in (args.case or CASES) and (case != "rebuild" or can_rebuild)]
+        with tempfile.TemporaryDirectory() as scratch, ExitStack() as undo:
+            disks = [undo.enter_context(emulated_disk(args.kind)) for _ in range(args.disks)]
+            server = Server(product, binary, disks, args.code, Path(scratch))
+            undo.callback(server.stop)
+            failures += measure(server, binary, cases, args)
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    sys.exit(main())
