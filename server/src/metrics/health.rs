@@ -69,7 +69,7 @@ pub(crate) fn describe() {
     describe_gauge!(
         SYNC_MEDIAN,
         Unit::Seconds,
-        "Median fsync time of the last ten seconds; 0 if there was no fsync. Labels: `disk`."
+        "Median fsync time of the last ten seconds, per 2 MiB for large commits; 0 if there was no fsync. Labels: `disk`."
     );
     describe_counter!(SYNCS, "Group commits, each with one fsync. Labels: `disk`.");
     describe_gauge!(
