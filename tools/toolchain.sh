@@ -87,6 +87,17 @@ need_peers() {
   fi
 }
 
+# need_applications FOLDER: the programs of the guide's recipes. Without them, their tests are skipped.
+need_applications() {
+  [ -x "$1/usr/bin/pgbackrest" ] && return 0
+  if command -v micromamba >/dev/null && command -v apt-get >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge duckdb-{cli,extension-httpfs}=1.5.1 gitea=1.25.5 mlflow-skinny=3.10.1 boto3=1.43.107 \
+      postgresql=15.18 rclone=1.73.3 restic=0.18.1 && unpack_package "$1" docker-registry && unpack_package "$1" pgbackrest
+  else
+    echo "On Debian, install micromamba to test the recipes for applications."
+  fi
+}
+
 # need_brokers FOLDER: NATS and RabbitMQ from Debian, and Kafka from Maven Central. They are unpacked, so no service starts.
 # Without them, their tests are skipped.
 need_brokers() {

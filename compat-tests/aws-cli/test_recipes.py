@@ -1,9 +1,7 @@
 """Runs the recipes of docs/guide/connect.md, with only the endpoint, the key and the bucket's name replaced."""
 
-import os
 import re
 import shlex
-import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -14,6 +12,7 @@ from harness.clients import empty_bucket
 from harness.names import fresh_name
 from harness.page import DOCS, blocks
 from harness.peers import program
+from harness.recipe import environment, run, script
 
 PAGE = "connect.md"
 
@@ -30,21 +29,9 @@ def recipe(client: str) -> str:
 
 @pytest.mark.parametrize("client", ["aws CLI", "boto3", "mc"])
 def test_recipe_stores_and_reads_an_object(client: str, cluster: Any, s3: Any, tmp_path: Path) -> None:
-    (exports,) = blocks("Connect clients and applications", PAGE)
-    script, bucket = f"{exports}\n{recipe(client)}", fresh_name()
-    for placeholder, value in {
-        "AWS_ENDPOINT_URL=http://127.0.0.1:9000": f"AWS_ENDPOINT_URL={cluster.endpoints[0]}",
-        "ACCESS-KEY": shlex.quote(cluster.keys.access_key),
-        "SECRET-KEY": shlex.quote(cluster.keys.secret_key),
-        "my-bucket": bucket,
-    }.items():
-        assert placeholder in script
-        script = script.replace(placeholder, value)
-    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "AWS_EC2_METADATA_DISABLED": "true"}
+    bucket = fresh_name()
+    argv = script(recipe(client).replace("my-bucket", bucket), cluster.endpoints[0], cluster.keys)
 
-    done = subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert done.stdout.endswith("hello\n")
+    assert run(argv, environment(tmp_path)).endswith("hello\n")
     assert s3.get_object(Bucket=bucket, Key="greeting")["Body"].read().strip() == b"hello"
     empty_bucket(s3, bucket)

@@ -1,0 +1,163 @@
+"""Runs the guide's recipes for applications, and has each application store something and read it back."""
+
+import base64
+import hashlib
+import os
+import shutil
+import signal
+import tempfile
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from harness.cli import aws_binary
+from harness.cluster import Keys, http_status
+from harness.page import blocks
+from harness.ports import free_ports
+from harness.process import ManagedProcess, wait_until
+from harness.recipe import environment, run, script
+from harness.store import Store
+
+pytestmark = pytest.mark.long
+BODY = hashlib.shake_128(b"recipes").digest(12 << 20)
+PATH = os.environ.get("RINGFORT_APPLICATIONS", "") + os.pathsep + os.environ["PATH"]
+# Gitea and PostgreSQL refuse root.
+AS_USER = ["unshare", "--map-user=nobody", "--map-group=nogroup"] if os.geteuid() == 0 else []
+
+
+def recipe(heading, program, page="applications.md"):
+    if shutil.which(program, path=PATH) is None:
+        pytest.skip(f"{program} is not installed")
+    (block,) = blocks(heading, page)
+    return block
+
+
+@pytest.fixture
+def env():
+    # Short enough for the name of a socket.
+    with tempfile.TemporaryDirectory() as home:
+        (Path(home) / "photos").mkdir()
+        (Path(home) / "photos/a b.jpg").write_bytes(BODY)
+        yield environment(Path(home), PATH=PATH)
+
+
+@pytest.fixture
+def store(tmp_path, request):
+    made = Store(tmp_path, more=["--bucket", "my-bucket", *getattr(request, "param", [])])
+    made.process.start()
+    try:
+        wait_until(lambda: " is ready." in made.process.log_path.read_text(), "the welcome", 60)
+        yield made
+    finally:
+        made.process.kill()
+
+
+def against(store, commands, scheme="http"):
+    return AS_USER + script(commands, f"{scheme}://{store.endpoint}", store.keys())
+
+
+def sizes(store):
+    return [it["Size"] for it in store.s3().list_objects_v2(Bucket="my-bucket")["Contents"]]
+
+
+@contextmanager
+def serving(store, commands, env, url):
+    process = ManagedProcess("application", ["setsid", *against(store, f"cd\n{commands}")], store.folder / "application.log", env=env)
+    process.start()
+    try:
+        wait_until(lambda: not process.is_alive or http_status(url) == 200, url, 60)
+        assert process.is_alive, process.log_tail()
+        yield
+    finally:
+        if process.is_alive:
+            os.killpg(process.pid, signal.SIGKILL)
+        process.kill()
+
+
+def call(method, url, body=None, **headers):
+    request = urllib.request.Request(url, body, {"Content-Type": "application/octet-stream", **headers}, method=method)
+    with urllib.request.urlopen(request, timeout=240) as response:
+        return response.headers, response.read()
+
+
+def test_rclone(store, env):
+    run(against(store, recipe("rclone", "rclone", "connect.md")), env)
+    assert store.s3().get_object(Bucket="my-bucket", Key="photos/a b.jpg")["Body"].read() == BODY
+
+
+def test_restic(store, env):
+    run(against(store, recipe("restic", "restic", "connect.md")), env | {"RESTIC_PASSWORD": "secret"})
+    assert Path(env["HOME"], "restored/photos/a b.jpg").read_bytes() == BODY
+
+
+def test_duckdb(store, env):
+    # conda-forge builds the extension itself, so it lacks DuckDB's signature.
+    assert "499500" in run(against(store, recipe("DuckDB", "duckdb").replace("duckdb", "duckdb -unsigned")), env)
+    assert len(sizes(store)) == 1
+
+
+def test_mlflow(store, env):
+    env |= {"MLFLOW_DISABLE_TELEMETRY": "true", "MLFLOW_TRACKING_URI": "./runs"}
+    assert run(against(store, recipe("MLflow", "mlflow")), env).endswith("hello\n")
+    assert sizes(store) == [5]
+
+
+def test_gitea(store, env):
+    (port,), home = free_ports(1), env["HOME"]
+    Path(home, "app.ini").write_text(
+        f"WORK_PATH = {home}\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\nDISABLE_SSH = true\n[database]\nDB_TYPE = sqlite3\n"
+        "[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n"
+    )
+    api = f"http://127.0.0.1:{port}/api"
+    with serving(store, recipe("Gitea", "gitea"), env, f"{api}/v1/version"):
+        run(against(store, "gitea --config ~/app.ini admin user create --username ci --password long-secret --email ci@example.com"), env)
+        url, login = f"{api}/packages/ci/generic/tool/1.0/tool.bin", "Basic " + base64.b64encode(b"ci:long-secret").decode()
+        call("PUT", url, BODY, Authorization=login)
+        assert call("GET", url, Authorization=login)[1] == BODY
+    assert len(BODY) in sizes(store)
+
+
+def test_registry(store, env):
+    (port,) = free_ports(1)
+    api, digest = f"http://127.0.0.1:{port}/v2/", "sha256:" + hashlib.sha256(BODY).hexdigest()
+    with serving(store, recipe("A container registry", "docker-registry").replace(":5000", f":{port}"), env, api):
+        upload, _ = call("POST", f"{api}app/blobs/uploads/", b"")
+        upload, _ = call("PATCH", upload["Location"], BODY)
+        call("PUT", f"{upload['Location']}&digest={digest}", b"")
+        assert call("GET", f"{api}app/blobs/{digest}")[1] == BODY
+    assert len(BODY) in sizes(store)
+
+
+@pytest.mark.parametrize("store", [["--tls-self-signed"]], indirect=True)
+def test_pgbackrest(store, env):
+    commands = f"""
+export PGDATA=~/db PGHOST=~ PGDATABASE=postgres AWS_CA_BUNDLE={store.data}/tls/ca.crt
+export PGBACKREST_CONFIG=~/pgbackrest.conf PGBACKREST_LOG_PATH=~ PGBACKREST_LOCK_PATH=~ PGBACKREST_SPOOL_PATH=~
+initdb --no-sync
+echo "listen_addresses = ''
+unix_socket_directories = '$HOME'
+archive_mode = on
+archive_command = 'pgbackrest --stanza=main archive-push %p'" >>db/postgresql.conf
+pg_ctl start -l log
+trap 'pg_ctl stop -s -m immediate' EXIT
+psql -c 'CREATE TABLE numbers AS SELECT generate_series(0, 999) AS n'
+{recipe("pgBackRest", "pgbackrest").replace("/etc/", "~/")}
+pg_ctl stop
+rm -r db
+pgbackrest --stanza=main restore
+pg_ctl start -l log
+psql -Atc 'SELECT sum(n) FROM numbers'
+"""
+    store.endpoint = store.endpoint.replace("127.0.0.1", "localhost")
+    assert run(against(store, commands, "https"), env).endswith("499500\n")
+
+
+def test_a_projects_own_tests(env):
+    s3, admin = (f"127.0.0.1:{port}" for port in free_ports(2))
+    home = env["HOME"]
+    Path(home, "ringfort").symlink_to(os.environ["RINGFORT_BIN"])
+    env |= {"PATH": f"{home}:{PATH}", "TMPDIR": home, "RINGFORT_LISTEN": s3, "RINGFORT_ADMIN_LISTEN": admin}
+    commands = f"{recipe('Your own tests', 'curl')}\n{aws_binary()} s3 ls"
+    assert run(script(commands, f"http://{s3}", Keys("tests", "tests-secret")), env).endswith(" my-bucket\n")
+    assert not list(Path(home).glob("tmp.*"))
