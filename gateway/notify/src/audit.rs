@@ -67,9 +67,10 @@ impl AuditTarget {
 
     /// Fails only if the target takes nothing. Refused records go to the back, where they hold up no others.
     async fn send(&self, client: &TargetClient, now_ms: u64) -> Result<(), String> {
-        let (share, mut rounds) = (client.target.share(), Vec::new());
+        let share = client.target.share();
         let next = std::iter::from_fn(|| self.queue.lock().records.pop_front());
         let (batch, refusals): (Vec<_>, Vec<_>) = next.take(share.rounds * share.round_max).unzip();
+        let mut rounds = Vec::new();
         for round in batch.chunks(share.round_max) {
             rounds.push(client.target.send_round(round, now_ms));
         }
