@@ -4,7 +4,7 @@
 //! supply them, so each thread has it parse a request with the names.
 
 use futures_util::FutureExt as _;
-use http::{Extensions, HeaderName, Request, Response};
+use http::{Extensions, Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
