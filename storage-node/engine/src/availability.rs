@@ -2,6 +2,7 @@
 
 use super::Engine;
 use super::anchor::ANCHOR_NAME;
+use super::index::redb_index::INDEX_NAME;
 use super::store::Store;
 use super::types::EngineError;
 use crate::disk::os::PROBE_FILE;
@@ -47,7 +48,10 @@ impl Engine {
             }
             let is_of_process =
                 |error: &io::Error| is_transient(error) && error.raw_os_error().is_some();
-            let error = store.disk.open(ANCHOR_NAME).err();
+            let (mut error, index) = (store.disk.open(ANCHOR_NAME).err(), store.index.place());
+            if index.is_moved {
+                error = error.or_else(|| index.folder.open(INDEX_NAME).err());
+            }
             let is_there = error.is_none();
             let error = error.filter(|error| !is_of_process(error));
             store.watchdog.set_missing(error.map(|it| it.to_string()));

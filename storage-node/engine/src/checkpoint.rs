@@ -5,6 +5,7 @@
 
 use super::index::digest::Digest;
 use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
+use super::index::sums::StoredSums;
 use super::index::table::Memtable;
 use super::index::{IndexBatch, IndexError, TRIES};
 use super::segment::location::Position;
@@ -22,6 +23,12 @@ use tokio::sync::oneshot;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How many tables' worth of changes the writer may get ahead.
 const OVERRUN: usize = 4;
+/// A disk that hardly changes for so long writes a checkpoint, which shortens the replay after a power loss.
+const IDLE_AFTER: Duration = Duration::from_secs(30);
+/// The leases of background jobs alone change fewer entries than this.
+const FEW_CHANGES: usize = 32;
+/// A disk that fills up writes checkpoints sooner, while they have room, but at most one for so many bytes of log.
+const LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The snapshot of changes that a checkpoint writes.
 pub(super) struct CheckpointSnapshot {
@@ -29,7 +36,22 @@ pub(super) struct CheckpointSnapshot {
     facts: Vec<(FactKey, FactEntry)>,
     digests: Vec<(PartitionId, Digest)>,
     segments: Vec<(u64, Option<SegmentEntry>)>,
+    sums: StoredSums,
     checkpoint: CheckpointFacts,
+}
+
+impl CheckpointSnapshot {
+    pub(super) fn take_batch(&mut self, with_lists: bool) -> IndexBatch<'_> {
+        IndexBatch {
+            table: &self.table,
+            facts: std::mem::take(&mut self.facts),
+            digests: std::mem::take(&mut self.digests),
+            segments: std::mem::take(&mut self.segments),
+            sums: Some(std::mem::take(&mut self.sums)),
+            checkpoint: self.checkpoint,
+            with_lists,
+        }
+    }
 }
 
 type Waiter = oneshot::Sender<Result<(), EngineError>>;
@@ -75,7 +97,9 @@ impl Checkpointer {
     /// Requests a checkpoint if enough changes have accumulated.
     pub(crate) fn note_appended(&self, bytes: u64) {
         let since = self.bytes_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if since >= self.store.options.checkpoint_bytes || self.holds_tables(1) {
+        let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
+        let most = self.store.options.checkpoint_bytes;
+        if since >= most.min(free.max(LOG_BYTES_MIN)) || self.holds_tables(1) {
             self.orders.lock().is_due = true;
             self.wake.notify_one();
         }
@@ -136,7 +160,11 @@ impl Checkpointer {
             let waiters = {
                 let mut orders = self.orders.lock();
                 while !orders.is_due && orders.waiters.is_empty() && !orders.is_stopping {
-                    self.wake.wait(&mut orders);
+                    let changes = || self.store.state.read().active.len();
+                    let before = changes();
+                    if self.wake.wait_for(&mut orders, IDLE_AFTER).timed_out() {
+                        orders.is_due |= (FEW_CHANGES..before + FEW_CHANGES).contains(&changes());
+                    }
                 }
                 if orders.is_stopping {
                     return;
@@ -170,27 +198,30 @@ impl Checkpointer {
         let store = &self.store;
         store.gate.check()?;
         self.orders.lock().is_due = false;
-        let frozen = self.freeze(is_rebuilding);
+        let mut frozen = self.freeze(is_rebuilding);
+        // The write meets any other error again, and counts it.
+        if let Err(error @ EngineError::Corrupt { .. }) = store.prefetch_changes(&frozen.table) {
+            return Err(error);
+        }
         // On a full disk, keep the remaining space for checkpoints that allow segments to be removed.
-        let has_room = store.ask_free_bytes() >= store.options.reserve_bytes;
-        let mut changes = IndexBatch {
-            table: &frozen.table,
-            facts: frozen.facts,
-            digests: frozen.digests,
-            segments: frozen.segments,
-            checkpoint: frozen.checkpoint,
-            with_lists: has_room,
-        };
+        let has_room = store.has_room_for_lists(store.options.reserve_bytes);
+        let mut changes = frozen.take_batch(has_room);
         let mut written = store.index.write(&changes);
         if has_room && written == Err(IndexError::Full) {
             changes.with_lists = false;
             written = store.index.write(&changes);
+        }
+        if written == Err(IndexError::Full) && store.index.place().is_moved {
+            // Compaction cannot help, so an operator must hear of it.
+            let why = "the file system of --index-dir is full: free some space there";
+            written = Err(IndexError::Transient(why.to_owned()));
         }
         match written {
             Ok(()) => {
                 let mut state = store.state.write();
                 state.frozen = None;
                 state.checkpoints += 1;
+                state.stored_stamp = frozen.checkpoint.stamp;
                 drop(state);
                 *self.reached.lock() = frozen.checkpoint.position;
             }
@@ -225,6 +256,9 @@ impl Checkpointer {
         self.bytes_since.store(0, Ordering::Relaxed);
         let changed = state.segments.take_changed();
         state.active.segments.extend(changed);
+        let changed = std::mem::take(&mut state.sums.changed);
+        state.active.sums.extend(changed);
+        state.stamp.number += 1;
         let table = Arc::new(std::mem::take(&mut state.active));
         state.frozen = Some(Arc::clone(&table));
         let facts = table
@@ -254,6 +288,7 @@ impl Checkpointer {
         let changed = table.segments.iter();
         let segments = changed.map(|number| (*number, entry(*number))).collect();
         CheckpointSnapshot {
+            sums: state.sums.to_store(&table.sums),
             table,
             facts,
             digests,
@@ -264,6 +299,7 @@ impl Checkpointer {
                 next_sequence: state.next_sequence,
                 counts: state.counts,
                 is_rebuilding,
+                stamp: state.stamp,
             },
         }
     }

@@ -10,6 +10,7 @@ mod checkpoint;
 pub mod compare;
 pub mod disk;
 mod index;
+mod inventory;
 mod leaves;
 mod limits;
 mod log_order;
@@ -17,7 +18,6 @@ mod lookup;
 mod open;
 mod outboxes;
 pub mod partition_map;
-mod partition_sizes;
 mod pin;
 mod queue;
 mod read;
@@ -31,6 +31,7 @@ mod segments;
 #[cfg(test)]
 mod size;
 mod store;
+mod sums;
 mod sync_times;
 pub mod testing;
 mod time_slice;
@@ -417,7 +418,7 @@ impl Engine {
         // Require headroom, or a nearly full disk would rebuild the lists over and over.
         let wanted = self.reserve_bytes().saturating_mul(2);
         self.on_a_thread(move |inner| {
-            let has_room = inner.store.ask_free_bytes() >= wanted;
+            let has_room = inner.store.has_room_for_lists(wanted);
             let listed = inner.store.index.list_on(LISTED_AT_ONCE, has_room);
             listed.map_err(|error| inner.store.doubt(error))
         })

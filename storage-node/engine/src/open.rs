@@ -142,11 +142,25 @@ impl Engine {
         options: &EngineOptions,
         rebuild: Option<String>,
     ) -> Result<(Self, RecoveryReport), EngineError> {
-        let disk: Arc<dyn Disk> = Arc::new(WatchedDisk {
-            disk,
-            watchdog: Arc::clone(watchdog),
-            bulk_files: &[INDEX_NAME, RENEWED_NAME],
-        });
+        let watched = |disk| -> Arc<dyn Disk> {
+            Arc::new(WatchedDisk {
+                disk,
+                watchdog: Arc::clone(watchdog),
+                bulk_files: &[INDEX_NAME, RENEWED_NAME],
+            })
+        };
+        let disk = watched(disk);
+        let options = &EngineOptions {
+            index_folder: options.index_folder.clone().map(watched),
+            ..options.clone()
+        };
+        if rebuild.is_none() && options.index_folder.is_none() && Self::is_index_moved(&*disk)? {
+            return Err(EngineError::Io {
+what: "open it".to_owned(),
+message:                 "its index has moved: give --index-dir at every start, or bring the index back with `ringfort node rebuild-index`"
+                    .to_owned(),
+            });
+        }
         match recovery::open(&disk, watchdog, options, rebuild) {
             Err(EngineError::Full) => Err(EngineError::Io {
                 what: "open it".to_owned(),

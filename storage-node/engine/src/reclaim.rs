@@ -20,8 +20,9 @@ use super::scrub::{LiveRecord, live_records};
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use super::segment::location::{Location, Position};
 use super::segment::reader::read_payload;
-use super::segment::record_format::Entry;
+use super::segment::record_format::{COMMIT_ALIGN, Entry};
 use super::segment::scan::{Record, ScanItem, Scanner};
+use super::store::prefetch::PrefetchingScanner;
 use super::store::{SegmentState, State, Store};
 use super::types::{
     CachePolicy, CompactReport, CorruptContent, CorruptRange, EngineError, EngineOptions,
@@ -32,7 +33,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use threshold::{Garbage, GarbageThreshold};
+use threshold::{Garbage, GarbageThreshold, LiveLevel};
 use tokio::sync::oneshot;
 
 /// If removals exceed this percentage of the log, the oldest segment is compacted so that they can be dropped.
@@ -69,6 +70,7 @@ pub(crate) struct Compactor {
     queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
+    level: Mutex<LiveLevel>,
 }
 
 /// Copies in flight.
@@ -84,6 +86,16 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
     let bytes = written.saturating_sub(segment.live_bytes);
     let percent = (bytes * 100).checked_div(written).unwrap_or(100);
     Garbage { percent, bytes }
+}
+
+/// Whether compaction wrote all of a segment, and its garbage is only padding, which the next copy would have again. Copies take no
+/// new sequence numbers. So while nothing changes, no record is copied over and over.
+fn is_only_padded(state: &State, segment: &SegmentState) -> bool {
+    let (number, begun) = (segment.file.number, segment.file.first_sequence);
+    let next = state.segments.range(number + 1..).next();
+    let has_only_copies = next.is_some_and(|(_, next)| next.file.first_sequence == begun);
+    let is_padding = begun >= state.next_sequence || garbage_of(segment).bytes < 3 * COMMIT_ALIGN;
+    segment.live_bytes > 0 && has_only_copies && is_padding
 }
 
 /// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
@@ -105,7 +117,9 @@ impl Compactor {
         queue: Arc<WriteQueue>,
         checkpointer: Arc<Checkpointer>,
     ) -> Self {
+        let level = Mutex::new(LiveLevel(store.state.read().segments.totals().live_bytes));
         Self {
+            level,
             store,
             queue,
             checkpointer,
@@ -213,17 +227,24 @@ impl Compactor {
         let fits = |segment: &SegmentState| segment.live_bytes <= room;
         let totals = state.segments.totals();
         let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
-        let threshold = GarbageThreshold::new(claimed, unclaimed, options.reserve_bytes);
+        let mut level = self.level.lock();
+        let is_steady = level.is_near(totals.live_bytes);
+        let threshold = GarbageThreshold::new(claimed, unclaimed, options.reserve_bytes, is_steady);
         let most = state
             .segments
             .iter()
             .filter(|(_, segment)| segment.is_closed && !segment.is_damaged && fits(segment))
             .map(|(number, segment)| (*number, (segment.is_to_be_left, garbage_of(segment))))
-            .filter(|(_, (is_to_be_left, garbage))| {
-                *is_to_be_left || threshold.is_exceeded_by(*garbage)
+            .filter(|(number, (is_to_be_left, garbage))| {
+                *is_to_be_left
+                    || (threshold.is_exceeded_by(*garbage)
+                        && !is_only_padded(&state, &state.segments[number]))
             })
             .max_by_key(|(_, why)| *why)
             .map(|(number, _)| number);
+        if most.is_none() && !is_steady {
+            *level = LiveLevel(totals.live_bytes);
+        }
         let oldest = || oldest_for_removals(&state, options);
         let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
         Some(Cursor {
@@ -248,10 +269,10 @@ impl Compactor {
         drive: &dyn Fn(),
         report: &mut CompactReport,
     ) -> Result<Option<u64>, EngineError> {
-        let mut scanner =
-            Scanner::new(segment, offset, false).map_err(io_failure("scan a segment"))?;
+        let scanner = Scanner::new(segment, offset, false).map_err(io_failure("scan a segment"))?;
+        let mut scanner = PrefetchingScanner::new(scanner, max_bytes);
         let mut in_flight = InFlight::default();
-        while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
+        while let Some(found) = scanner.next(&self.store)? {
             let record = match found {
                 ScanItem::Record(record) => record,
                 ScanItem::End {
@@ -353,6 +374,7 @@ impl Compactor {
         }
         self.checkpointer.run_one()?;
         self.store.anchor_past(segment.number)?;
+        self.store.update_inventory()?;
         let freed = segment
             .file
             .len()

@@ -22,8 +22,9 @@ mod tail;
 use super::anchor::{ANCHOR_NAME, Anchor};
 use super::checkpoint::Checkpointer;
 use super::index::digest::{Digest, Digests};
-use super::index::facts::{CheckpointFacts, SegmentEntry};
-use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
+use super::index::facts::{CheckpointFacts, SegmentEntry, Stamp};
+use super::index::place::IndexPlace;
+use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex, remove_if_present};
 use super::index::table::Memtable;
 use super::index::{Index, IndexError};
 use super::queue::WriteQueue;
@@ -39,6 +40,9 @@ use super::write_gate::WriteGate;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
+use crate::inventory::{Inventory, mismatch};
+use crate::store::prefetch::PrefetchingScanner;
+use crate::sums::Sums;
 use parking_lot::{Mutex, RwLock};
 use removals::{ContestedKeys, Log, Removals};
 use ringfort_ring::id::PartitionId;
@@ -137,6 +141,8 @@ struct Recovery {
     /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
     /// next start skip the damage without noticing it.
     has_evidence: bool,
+    /// The inventory lists missing segments, and must do so until their loss is recorded.
+    is_inventory_outdated: bool,
     report: RecoveryReport,
 }
 
@@ -164,14 +170,16 @@ impl Recovery {
             })?;
         let ids = (anchor.facts.disk_id, anchor.facts.cluster);
         let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
-        if names.iter().any(|name| name == RENEWED_NAME) {
-            disk.remove(RENEWED_NAME)
-                .map_err(io_failure("remove an unfinished index"))?;
-        }
-        let has_index = names.iter().any(|name| name == INDEX_NAME);
+        let mut inventory = Inventory::read(&**disk)?;
+        let (place, has_index) = IndexPlace::find(disk, options, inventory.as_ref())?;
+        remove_if_present(&*place.folder, RENEWED_NAME)
+            .map_err(io_failure("remove an unfinished index"))?;
         if rebuild.is_some() && has_index {
-            disk.remove(INDEX_NAME)
-                .and_then(|()| disk.sync_directory())
+            missing::check_inventory(inventory.as_ref(), &numbers)?;
+            place
+                .folder
+                .remove(INDEX_NAME)
+                .and_then(|()| place.folder.sync_directory())
                 .map_err(io_failure("remove the index"))?;
         }
         let mut report = RecoveryReport {
@@ -179,7 +187,7 @@ impl Recovery {
             index_rebuilt: rebuild.clone(),
             ..RecoveryReport::default()
         };
-        let opened = RedbIndex::open(Arc::clone(disk), options.index_cache_bytes)
+        let opened = RedbIndex::open(place, options.index_cache_bytes)
             .and_then(|index| read_index(&index).map(|read| (index, read)));
         let (index, read) = match opened {
             Ok(opened) => opened,
@@ -192,6 +200,7 @@ impl Recovery {
             }
         };
         let first = numbers.first().copied().unwrap_or(0);
+        let stamp = new_run(options.boot, &anchor, inventory.as_ref());
         let mut state = State {
             active: Memtable::default(),
             frozen: None,
@@ -200,8 +209,9 @@ impl Recovery {
             segments: Segments::default(),
             counts: Default::default(),
             digests: Digests::default(),
-            sums: None,
-            sizes: None,
+            sums: Sums::default(),
+            stamp,
+            stored_stamp: stamp,
             applied: Position {
                 segment: first,
                 offset: HEADER_LEN,
@@ -217,9 +227,12 @@ impl Recovery {
         let mut missing = Vec::new();
         let mut gone = BTreeSet::new();
         let is_rebuild = read.is_none();
-        if let Some((checkpoint, facts, listed, digests)) = read {
-            if checkpoint.disk_id != ids.0 {
-                return Ok(Err("the index belongs to another disk".to_owned()));
+        if is_rebuild {
+            missing::check_inventory(inventory.as_ref(), &numbers)?;
+        }
+        if let Some((checkpoint, facts, listed, digests, sums)) = read {
+            if let Some(why) = mismatch(&checkpoint, ids.0, inventory.as_ref()) {
+                return Ok(Err(why.to_owned()));
             }
             if checkpoint.is_rebuilding {
                 return Ok(Err("an earlier rebuild was not finished".to_owned()));
@@ -234,6 +247,8 @@ impl Recovery {
             state.applied = checkpoint.position;
             state.next_sequence = checkpoint.next_sequence;
             state.counts = checkpoint.counts;
+            state.sums = sums;
+            (state.stored_stamp, state.stamp.number) = (checkpoint.stamp, checkpoint.stamp.number);
             state.facts = facts.into_iter().collect();
             for (number, entry) in listed {
                 if !numbers.contains(&number) {
@@ -264,6 +279,14 @@ impl Recovery {
             }
         } else if !has_index && rebuild.is_none() && !numbers.is_empty() {
             report.index_rebuilt = Some("there is no index file".to_owned());
+        }
+        let mut is_inventory_outdated = false;
+        if let Some(inventory) = &mut inventory {
+            // Before this run changes the log or writes a checkpoint.
+            (inventory.oldest, inventory.run) = (state.stored_stamp, stamp.run);
+            inventory.is_index_moved = index.place().is_moved;
+            inventory.write(&**disk)?;
+            is_inventory_outdated = !inventory.missing(&numbers).is_empty();
         }
         for number in numbers {
             if !state.segments.contains_key(&number) {
@@ -310,6 +333,8 @@ impl Recovery {
             compacting: Mutex::new(None),
             synced: Mutex::new(known),
             anchor: Mutex::new(anchor),
+            inventory: Mutex::new(inventory),
+            tombstone_runs: Mutex::default(),
             gate: WriteGate::new(),
             pin: crate::pin::PinSlot::load(&**disk, names)?,
             counters: Default::default(),
@@ -327,6 +352,7 @@ impl Recovery {
             contested: ContestedKeys::default(),
             gives_up_all: false,
             has_evidence: false,
+            is_inventory_outdated,
             report,
         }))
     }
@@ -375,6 +401,9 @@ impl Recovery {
         self.name_rotten_links(&survey)?;
         let horizon = self.store.anchor.lock().facts.horizon;
         self.store.write_anchor(horizon)?;
+        if self.is_inventory_outdated {
+            self.store.update_inventory()?;
+        }
         if self.report.index_rebuilt.is_some() {
             self.end_rebuild()?;
         }
@@ -452,8 +481,8 @@ impl Recovery {
         let mut tail = Vec::new();
         for (done, segment) in segments.iter().enumerate() {
             self.log_progress("replaying its segments", done, segments.len());
-            let mut scanner = self.scanner(segment, false)?;
-            while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
+            let mut scanner = PrefetchingScanner::new(self.scanner(segment, false)?, u64::MAX);
+            while let Some(found) = scanner.next(&self.store)? {
                 let ScanItem::Record(record) = found else {
                     continue;
                 };
@@ -540,6 +569,17 @@ impl Recovery {
     }
 }
 
+/// The stamp of a new run. It differs from the last one's even if `boot` does not.
+fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> Stamp {
+    let (mut hasher, mut stamp) = (blake3::Hasher::new(), Stamp::default());
+    hasher
+        .update(&boot)
+        .update(&anchor.facts.counter.to_le_bytes());
+    hasher.update(&inventory.map_or([0; 16], |it| it.run));
+    hasher.finalize_xof().fill(&mut stamp.run);
+    stamp
+}
+
 /// The facts of a partition.
 pub(crate) fn partition_facts(store: &Store, partition: PartitionId) -> PartitionFacts {
     store.state.read().facts.of_partition(partition)
@@ -550,6 +590,7 @@ type ReadIndex = (
     Vec<(FactKey, super::index::facts::FactEntry)>,
     BTreeMap<u64, SegmentEntry>,
     Vec<(PartitionId, Digest)>,
+    Sums,
 );
 
 fn read_index(index: &RedbIndex) -> Result<Option<ReadIndex>, IndexError> {
@@ -557,10 +598,12 @@ fn read_index(index: &RedbIndex) -> Result<Option<ReadIndex>, IndexError> {
     let Some(checkpoint) = snapshot.checkpoint()? else {
         return Ok(None);
     };
+    let (sums, are_current) = snapshot.sums()?;
     Ok(Some((
         checkpoint,
         snapshot.facts()?,
         snapshot.segments()?,
         snapshot.digests()?,
+        Sums::load(sums, are_current),
     )))
 }

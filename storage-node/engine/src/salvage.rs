@@ -8,6 +8,7 @@ use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::index::rows::{RowTable, row_key};
 use crate::index::{self, IndexError, Snapshot};
+use crate::inventory::Inventory;
 use crate::recovery::missing::missing_segments;
 use crate::segment::file::{SegmentFile, ids_in_header, segment_name, segment_number};
 use crate::segment::location::{Location, Position};
@@ -172,22 +173,25 @@ impl LogReader {
         Ok((entry, payload))
     }
 
-    /// The segments that are gone although compaction has not deleted them. Only the disk's index knows.
+    /// The segments that are gone although compaction has not deleted them. The disk's index knows, or else its inventory.
     ///
     /// # Errors
     /// Why the index cannot be read.
     pub fn missing_segments(&self) -> Result<Vec<u64>, String> {
-        let index = self.index()?;
         let there = self.segments.keys().copied().collect();
-        let listed = index.segments().map_err(describe)?;
         let newest = self.segments.keys().next_back().copied().unwrap_or(0);
-        let mut missing = match index.checkpoint().map_err(describe)? {
-            Some(checkpoint) => missing_segments(listed, &checkpoint, &there),
-            // Compaction deletes nothing before the first checkpoint.
-            None => (1..newest)
-                .filter(|it| !self.segments.contains_key(it))
-                .collect(),
-        };
+        let by_index = self.index().and_then(|index| {
+            let listed = index.segments().map_err(describe)?;
+            Ok(match index.checkpoint().map_err(describe)? {
+                Some(checkpoint) => missing_segments(listed, &checkpoint, &there),
+                // Compaction deletes nothing before the first checkpoint.
+                None => (1..newest).filter(|it| !there.contains(it)).collect(),
+            })
+        });
+        let mut missing = by_index.or_else(|why| match Inventory::read(&*self.disk) {
+            Ok(Some(inventory)) => Ok(inventory.missing(&there)),
+            _ => Err(why),
+        })?;
         missing.extend(newest.saturating_add(1)..=self.synced.segment);
         missing.sort_unstable();
         missing.dedup();

@@ -6,6 +6,7 @@
 mod anchoring;
 mod facts;
 mod links;
+pub(crate) mod prefetch;
 mod ranges;
 
 pub(crate) use facts::Facts;
@@ -14,7 +15,8 @@ pub(crate) use ranges::{RowFilter, as_slice, changes_in, chunk_changes_in};
 use super::anchor::Anchor;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
-use super::index::facts::{FactEntry, TableCounts};
+use super::index::facts::{FactEntry, Stamp, TableCounts};
+use super::index::lists::ListKind;
 use super::index::rows::{RowEntry, RowTable, index_key};
 use super::index::table::Memtable;
 use super::index::{Index, IndexError, TRIES};
@@ -24,12 +26,14 @@ use super::segment::record_format::{Entry, FactKey};
 use super::segments::Segments;
 use super::sync_times::SyncLog;
 use super::types::{EngineError, EngineOptions};
-use super::usage::{UsageDelta, UsageTotals};
+use super::usage::UsageDelta;
 use super::write_gate::WriteGate;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::disk::{Disk, is_full, is_transient};
-use crate::partition_sizes::PartitionSizes;
+use crate::inventory::Inventory;
+use crate::sums::Sums;
+use crate::tombstone_runs::TombstoneRuns;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
@@ -72,10 +76,11 @@ pub struct State {
     pub counts: TableCounts,
     /// What replicas compare.
     pub digests: Digests,
-    /// Usage per bucket. `None` until first requested.
-    pub sums: Option<UsageTotals>,
-    /// Live bytes per partition. `None` until first requested.
-    pub(crate) sizes: Option<PartitionSizes>,
+    pub(crate) sums: Sums,
+    /// This run, and the number of the last checkpoint that was begun.
+    pub(crate) stamp: Stamp,
+    /// The last checkpoint that is known to be durable.
+    pub(crate) stored_stamp: Stamp,
     /// Every record before it is applied.
     pub applied: Position,
     /// One more than the highest sequence number applied.
@@ -116,6 +121,10 @@ pub struct Store {
     pub(crate) compacting: Mutex<Option<u64>>,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
+    /// `None` below feature level 5. Locked before `state`.
+    pub(crate) inventory: Mutex<Option<Inventory>>,
+    /// Only for the writer.
+    pub(crate) tombstone_runs: Mutex<TombstoneRuns>,
     pub gate: WriteGate,
     pub(crate) pin: crate::pin::PinSlot,
     pub(crate) counters: Counters,
@@ -202,15 +211,13 @@ impl State {
         old: Option<&RowEntry>,
         sum: UsageDelta,
     ) {
-        if let Some(sums) = &mut self.sums
-            && let Some(row) = new.as_ref().or(old)
-        {
-            sums.add(&at.1, row.partition, sum);
+        if let Some(row) = new.as_ref().or(old) {
+            self.sums.add_usage(&at.1, row.partition, sum);
         }
-        if let Some(sizes) = &mut self.sizes {
-            let record = |row: &RowEntry| (row.partition, row.location);
-            sizes.change_row(&at, old.map(record), new.as_ref().map(record));
-        }
+        let record = |row: &RowEntry| (row.partition, row.location);
+        let (before, after) = (old.map(record), new.as_ref().map(record));
+        self.sums
+            .replace_record((at.0.into(), &at.1), before, after);
         if let Some(old) = old {
             self.take_live(&old.location);
         }
@@ -240,10 +247,10 @@ impl State {
         new: Option<ChunkEntry>,
         old: Option<&ChunkEntry>,
     ) {
-        if let Some(sizes) = &mut self.sizes {
-            let record = |chunk: &ChunkEntry| (chunk.partition, chunk.location);
-            sizes.change_chunk(id, old.map(record), new.as_ref().map(record));
-        }
+        let record = |chunk: &ChunkEntry| (chunk.partition, chunk.location);
+        let (before, after) = (old.map(record), new.as_ref().map(record));
+        self.sums
+            .replace_record((ListKind::Chunk, &id.0), before, after);
         for record in old.into_iter().flat_map(ChunkEntry::records) {
             self.take_live(&record);
         }
@@ -270,6 +277,8 @@ impl Store {
     pub fn doubt(&self, error: IndexError) -> EngineError {
         let why = match error {
             IndexError::Full => return EngineError::Full,
+            // The device that failed holds nothing but the index.
+            IndexError::Sync(why) if self.index.place().is_moved => why,
             IndexError::Sync(why) => {
                 self.gate
                     .close(&format!("a sync of the index failed: {why}"));

@@ -3,6 +3,7 @@
 
 use super::{ChunkOwner, Engine, EngineOptions, Mutation};
 use crate::disk::simulated::SimulatedDisk;
+use crate::index::rows::RowTable;
 use crate::scrub::live_records;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -11,6 +12,7 @@ use ringfort_ring::id::{ClusterId, DiskId, Epoch, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::BodyOwner;
 use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 
 pub const BUCKET: BucketId = BucketId([7; 16]);
@@ -120,4 +122,35 @@ pub fn miscounted_segments(engine: &Engine) -> Vec<u64> {
         counted != indexed.get(*number).copied().unwrap_or(0)
     });
     wrong.map(|(number, _)| *number).collect()
+}
+
+/// Opens the disk again after a power loss.
+pub fn reopen(engine: Engine, disk: &SimulatedDisk) -> Engine {
+    let options = engine.inner.store.options.clone();
+    drop(engine);
+    disk.crash();
+    Engine::open(Arc::new(disk.clone()), options).unwrap().0
+}
+
+/// Writes a checkpoint as 0.4.0 does. The engine must be dropped afterwards.
+pub fn checkpoint_without_sums(engine: &Engine) {
+    let mut frozen = engine.inner.checkpointer.freeze(false);
+    let mut batch = frozen.take_batch(true);
+    batch.sums = None;
+    engine.inner.store.index.write(&batch).unwrap();
+}
+
+/// What [`Engine::partition_sizes`] must say, from a scan of the index.
+pub fn indexed_sizes(engine: &Engine) -> Vec<(PartitionId, u64)> {
+    const ALL: usize = 1 << 20;
+    let (store, mut sizes) = (&engine.inner.store, BTreeMap::new());
+    for table in [RowTable::Objects, RowTable::Parts] {
+        for (_, row) in store.rows(table, Unbounded, Unbounded, ALL).unwrap() {
+            *sizes.entry(row.partition).or_default() += row.location.record_len();
+        }
+    }
+    for (_, chunk) in store.chunks(None, ALL).unwrap() {
+        *sizes.entry(chunk.partition).or_default() += chunk.location.record_len();
+    }
+    sizes.into_iter().collect()
 }

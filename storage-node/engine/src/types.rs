@@ -1,5 +1,6 @@
 //! The engine's public types: inputs, outputs and errors.
 
+use crate::disk::Disk;
 use crate::segment::location::BodyLocation;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -10,6 +11,7 @@ pub use ringfort_types::manifest::ChunkOwner;
 use ringfort_wire::file_range::FileRange;
 use ringfort_wire::message::LinkObstacle;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Whether a record stays in the page cache after it is written.
@@ -207,7 +209,7 @@ pub struct EngineOptions {
     pub segment_bytes: u64,
     /// Maximum bytes in one group commit (default 16 MiB). A larger record gets its own commit.
     pub commit_bytes: u64,
-    /// Log bytes after which a checkpoint is due (default 64 MiB).
+    /// Log bytes after which a checkpoint is due (default 1 GiB); fewer on a disk with less room.
     pub checkpoint_bytes: u64,
     /// Index changes after which a checkpoint is due (default 100,000).
     pub checkpoint_rows: usize,
@@ -221,6 +223,10 @@ pub struct EngineOptions {
     pub fits_reserve: bool,
     /// Cache of the index file, in bytes (default 8 MiB).
     pub index_cache_bytes: usize,
+    /// A folder for this disk's index alone, to which [`Engine::upgrade_index`](crate::Engine::upgrade_index) moves it.
+    pub index_folder: Option<Arc<dyn Disk>>,
+    /// Random for each start, so that copies of a disk can tell their indexes apart.
+    pub boot: [u8; 16],
     /// Bytes that [`Engine::reserve`](crate::Engine::reserve) hands out at a time (default 32 MiB).
     pub queue_bytes: u32,
     /// Maximum concurrent reads of bodies and chunks (default 32). Lookups and scans of the index each have the same limit.
@@ -301,12 +307,14 @@ impl Default for EngineOptions {
         Self {
             segment_bytes: 256 * MIB,
             commit_bytes: 16 * MIB,
-            checkpoint_bytes: 64 * MIB,
+            checkpoint_bytes: 1024 * MIB,
             checkpoint_rows: 100_000,
             checkpoint_table_bytes: 24 << 20,
             reserve_bytes: 1024 * MIB,
             fits_reserve: false,
             index_cache_bytes: 8 << 20,
+            index_folder: None,
+            boot: [0; 16],
             queue_bytes: 32 << 20,
             reads_at_once: 32,
             segments_open: 256,

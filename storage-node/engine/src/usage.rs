@@ -1,35 +1,30 @@
 //! Storage usage per bucket and partition.
 //!
 //! The sums are derived from the rows and change with them: a row is counted when it enters the index, whether from a client or a
-//! repair, and nothing else is. So no failure leaves them wrong for long. They are kept only in memory. A disk starts counting at
-//! the first request after it starts, and scans its index once, a piece at a time.
+//! repair, and nothing else is. So no failure leaves them wrong for long. [`crate::sums`] keeps them.
 //!
 //! A key's own row decides what is counted: its object, the rows of its older versions, and the parts of its open uploads.
 
+use super::EngineError;
 use super::index::doubt;
 use super::index::rows::{RowEntry, RowTable, object_key, part_key, row_key};
 use super::store::Store;
-use super::tombstone_runs::TombstoneRuns;
-use super::{Engine, EngineError};
+use super::sums::is_counted;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Versions;
-use ringfort_types::id::{BucketId, RowKey, UploadId};
+use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{KeyState, PartState};
-use ringfort_wire::message::Usage;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::{AddAssign, Bound, Neg};
 
-/// Rows counted in one piece. Writes wait meanwhile.
-const COUNTED_AT_ONCE: usize = 250;
 /// Rows of one key that are read at a time.
 const ROWS_AT_ONCE: usize = 1_000;
 
 /// A row's usage, or a change in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct UsageDelta {
-    objects: i64,
-    bytes: i64,
+    pub(crate) objects: i64,
+    pub(crate) bytes: i64,
 }
 
 impl UsageDelta {
@@ -40,7 +35,7 @@ impl UsageDelta {
         })
     }
 
-    fn part(size: Option<u64>) -> Self {
+    pub(crate) fn part(size: Option<u64>) -> Self {
         Self {
             objects: 0,
             bytes: i64::try_from(size.unwrap_or(0)).unwrap_or(i64::MAX),
@@ -62,36 +57,6 @@ impl Neg for UsageDelta {
         Self {
             objects: -self.objects,
             bytes: -self.bytes,
-        }
-    }
-}
-
-/// The sums of a disk.
-#[derive(Debug)]
-pub struct UsageTotals {
-    by_bucket: BTreeMap<(BucketId, PartitionId), UsageDelta>,
-    /// The last row counted, in index order. `None` once all are counted.
-    reached: Option<(RowTable, Vec<u8>)>,
-    tombstone_runs: TombstoneRuns,
-}
-
-impl UsageTotals {
-    fn nothing() -> Self {
-        Self {
-            by_bucket: BTreeMap::new(),
-            reached: Some((RowTable::Objects, Vec::new())),
-            tombstone_runs: TombstoneRuns::default(),
-        }
-    }
-
-    /// Adds a row's usage, or a change in it. `key` is the row's index key.
-    pub fn add(&mut self, key: &[u8], partition: PartitionId, sum: UsageDelta) {
-        if sum == UsageDelta::default() {
-            return;
-        }
-        if let Some((bucket, _)) = key.split_first_chunk() {
-            let of_bucket = self.by_bucket.entry((BucketId(*bucket), partition));
-            *of_bucket.or_default() += sum;
         }
     }
 }
@@ -147,11 +112,6 @@ fn has_object(row: &RowEntry) -> bool {
     KeyUsage::read(Some(row)).size.is_some()
 }
 
-/// Whether a row has already been counted.
-fn is_in(reached: Option<&(RowTable, Vec<u8>)>, table: RowTable, key: &[u8]) -> bool {
-    reached.is_none_or(|(of, last)| (table, key) <= (*of, &last[..]))
-}
-
 impl Store {
     /// How a row change affects the sums. The writer must call this before it makes the change.
     pub(super) fn sum_of_change(
@@ -160,22 +120,16 @@ impl Store {
         old: Option<&RowEntry>,
         new: Option<&RowEntry>,
     ) -> Result<UsageDelta, EngineError> {
-        let reached = match &self.state.read().sums {
-            Some(sums) => sums.reached.clone(),
-            None => return Ok(UsageDelta::default()),
-        };
         if old.map(|row| &row.state) == new.map(|row| &row.state) {
             return Ok(UsageDelta::default());
         }
-        let is_in = |table, key: &[u8]| is_in(reached.as_ref(), table, key);
+        let reached = self.state.read().sums.reached.clone();
+        let is_in = |table: RowTable, key: &[u8]| is_counted(&reached, table.into(), key);
         let key = self.named(at.0, &at.1)?;
         let mut sum = UsageDelta::default();
         if key.part.is_some() || key.key.split().1.is_some() {
-            if key.part.is_none()
-                && new.is_some_and(has_object)
-                && let Some(sums) = &mut self.state.write().sums
-            {
-                sums.tombstone_runs.note_object(&at.1);
+            if key.part.is_none() && new.is_some_and(has_object) {
+                self.tombstone_runs.lock().note_object(&at.1);
             }
             if is_in(at.0, &at.1) && self.counts(&key)? {
                 sum += held(at.0, new);
@@ -267,20 +221,7 @@ impl Store {
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
         let to = Bound::Included(last.to_vec());
         let read = |from, limit| self.rows(RowTable::Objects, from, to.clone(), limit);
-        // The cache is taken out, because reading rows locks the state. No row changes meanwhile: this is the writer.
-        let take = |sums: &mut UsageTotals| std::mem::take(&mut sums.tombstone_runs);
-        let mut runs = self
-            .state
-            .write()
-            .sums
-            .as_mut()
-            .map(take)
-            .unwrap_or_default();
-        let found = runs.scan(first, read, has_object);
-        if let Some(sums) = &mut self.state.write().sums {
-            sums.tombstone_runs = runs;
-        }
-        found
+        self.tombstone_runs.lock().scan(first, read, has_object)
     }
 
     fn all_rows(
@@ -306,77 +247,15 @@ impl Store {
         row_key(table, key).ok_or_else(|| self.doubt(doubt("a row's key is not valid")))
     }
 
-    /// Counts the next piece of the rows that existed before the first request. Returns whether there is more to count.
-    fn count_on(&self, limit: usize) -> Result<bool, EngineError> {
-        // Block changes while counting.
-        let _applying = self.apply_gate.lock();
-        let reached = {
-            let mut state = self.state.write();
-            let sums = state.sums.get_or_insert_with(UsageTotals::nothing);
-            sums.reached.clone()
-        };
-        let Some((table, after)) = reached else {
-            return Ok(false);
-        };
-        let rows = self.rows(table, Bound::Excluded(after), Bound::Unbounded, limit)?;
-        let mut counted = Vec::with_capacity(rows.len());
-        for (bytes, row) in &rows {
-            if self.counts(&self.named(table, bytes)?)? {
-                counted.push((bytes, row.partition, held(table, Some(row))));
-            }
-        }
-        let reached = match (rows.last(), table) {
-            (Some((last, _)), table) => Some((table, last.clone())),
-            (None, RowTable::Objects) => Some((RowTable::Parts, Vec::new())),
-            (None, RowTable::Parts) => None,
-        };
-        let has_more = reached.is_some();
-        if let Some(sums) = &mut self.state.write().sums {
-            for (key, partition, sum) in counted {
-                sums.add(key, partition, sum);
-            }
-            sums.reached = reached;
-        }
-        Ok(has_more)
-    }
-}
-
-impl Engine {
-    /// Counts the next piece of rows, if any are uncounted. Returns whether there is more to count.
-    ///
-    /// # Errors
-    /// `Corrupt` if the index does not read back.
-    pub async fn count_once(&self) -> Result<bool, EngineError> {
-        let is_counted = |sums: &UsageTotals| sums.reached.is_none();
-        if self
-            .inner
-            .store
-            .state
-            .read()
-            .sums
-            .as_ref()
-            .is_some_and(is_counted)
-        {
-            return Ok(false);
-        }
-        self.on_a_thread(|inner| inner.store.count_on(COUNTED_AT_ONCE))
-            .await
-    }
-
-    /// A bucket's usage per partition. `None` until counting has finished.
-    pub fn usage(&self, bucket: BucketId) -> Option<Vec<(PartitionId, Usage)>> {
-        let state = self.inner.store.state.read();
-        let sums = state.sums.as_ref().filter(|sums| sums.reached.is_none())?;
-        let all = (bucket, PartitionId(0))..=(bucket, PartitionId(u32::MAX));
-        let of_bucket = sums.by_bucket.range(all);
-        let shown = of_bucket.map(|((_, partition), sum)| {
-            let usage = Usage {
-                objects: u64::try_from(sum.objects).unwrap_or(0),
-                bytes: u64::try_from(sum.bytes).unwrap_or(0),
-            };
-            (*partition, usage)
-        });
-        Some(shown.collect())
+    /// What a row adds to its bucket's usage.
+    pub(super) fn usage_of(
+        &self,
+        table: RowTable,
+        key: &[u8],
+        row: &RowEntry,
+    ) -> Result<UsageDelta, EngineError> {
+        let counts = self.counts(&self.named(table, key)?)?;
+        Ok(held(table, counts.then_some(row)))
     }
 }
 

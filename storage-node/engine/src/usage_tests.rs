@@ -1,17 +1,22 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
+use crate::Engine;
 use crate::Mutation;
 use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::testing::{BUCKET, create, write};
+use crate::testing::{checkpoint_without_sums, reopen};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Epoch;
+use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, OperationId};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, ObjectHead, OpenUpload, PartHead};
 use ringfort_types::merge::Merges;
+use ringfort_wire::message::Usage;
+use std::collections::BTreeMap;
 use std::collections::HashMap;
 
 const PARTITION: PartitionId = PartitionId(3);
@@ -182,7 +187,8 @@ fn counted(engine: &Engine) -> Option<Usage> {
 fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
     for seed in 0..60 {
         let mut random = Random::new(seed);
-        let engine = create(&SimulatedDisk::new(seed));
+        let disk = SimulatedDisk::new(seed);
+        let mut engine = create(&disk);
         let (mut model, mut ballots) = (Model::default(), HashMap::new());
         for step in 0..150 {
             let mutation = model.change(&mut random, &mut ballots);
@@ -199,6 +205,13 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
                 engine.checkpoint().now_or_never().unwrap().unwrap();
             }
             // The count begins in the middle, and writes go on beside it.
+            if step == 50 {
+                checkpoint_without_sums(&engine);
+            }
+            if step == 50 || random.chance(1, 40) {
+                engine = reopen(engine, &disk);
+                assert!(step > 50 || counted(&engine).is_some() == (step < 50));
+            }
             if step > 50 && random.chance(1, 3) {
                 let limit = 1 + usize::try_from(random.below(4)).unwrap();
                 engine.inner.store.count_on(limit).unwrap();
@@ -207,7 +220,8 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
                 assert_eq!(usage, model.usage(), "seed {seed}, step {step}");
             }
         }
-        while engine.count_once().now_or_never().unwrap().unwrap() {}
+        engine.count_sums().now_or_never().unwrap().unwrap();
+        let engine = reopen(engine, &disk);
         assert_eq!(counted(&engine), Some(model.usage()), "seed {seed}");
     }
 }
@@ -215,7 +229,6 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
 #[test]
 fn a_version_that_a_repair_brings_into_a_run_of_tombstones_is_counted() {
     let engine = create(&SimulatedDisk::new(0));
-    while engine.count_once().now_or_never().unwrap().unwrap() {}
     let (key, mut time) = (ObjectKey::parse("k").unwrap(), 0);
     let mut put = |row: ObjectKey, id: Option<u64>| {
         let mut state = KeyState::default();

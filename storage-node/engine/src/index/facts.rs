@@ -4,7 +4,7 @@
 //! facts:    key := kind 1 (as in records) ‖ partition 4 or bucket 16     value := value 24, location 24 ‖ crc32c
 //! segments: key := number 8 (big-endian)      value := end 8, live bytes 8, first sequence 8, removals' bytes 8 ‖ crc32c
 //! meta:     key := "checkpoint"               value := version 4, disk id 16, position 16, next sequence 8,
-//!                                                     rows 8, parts 8, chunks 8, rebuilding 1 ‖ crc32c
+//!                                                     rows 8, parts 8, chunks 8, rebuilding 1, stamp 24 ‖ crc32c
 //! ```
 
 use super::{IndexError, add_checksum, doubt, get_location, put_location, strip_checksum};
@@ -51,6 +51,28 @@ pub struct CheckpointFacts {
     pub counts: TableCounts,
     /// A rebuild is unfinished.
     pub(crate) is_rebuilding: bool,
+    /// Zero if 0.4.0 or an earlier release wrote it. They ignore it.
+    pub(crate) stamp: Stamp,
+}
+
+/// Tells a checkpoint from all others, even those of a copy of its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Stamp {
+    /// Random for each start of the disk.
+    pub(crate) run: [u8; 16],
+    /// Rises with each checkpoint of an index.
+    pub(crate) number: u64,
+}
+
+impl Stamp {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&self.run[..], &self.number.to_le_bytes()].concat()
+    }
+
+    pub(crate) fn decode(from: &mut FieldReader<'_>) -> Option<Self> {
+        let (run, number) = (from.array()?, from.u64()?);
+        Some(Self { run, number })
+    }
 }
 
 pub(super) fn encode_fact_key(key: FactKey) -> Vec<u8> {
@@ -153,6 +175,7 @@ impl CheckpointFacts {
             to.extend_from_slice(&number.to_le_bytes());
         }
         to.push(u8::from(self.is_rebuilding));
+        to.extend(self.stamp.encode());
         add_checksum(key, to)
     }
 
@@ -175,6 +198,7 @@ impl CheckpointFacts {
                     chunks: from.u64()?,
                 },
                 is_rebuilding: from.array()? != [0],
+                stamp: Stamp::decode(&mut from).unwrap_or_default(),
             })
         };
         read().ok_or_else(|| doubt("the checkpoint has an unknown format"))

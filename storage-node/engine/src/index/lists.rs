@@ -27,7 +27,7 @@ use ringfort_types::id::ChunkId;
 use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use std::ops::Bound;
 
-/// Increment this when the set of listed rows changes.
+/// Increment this when the set of listed rows changes, or what counts towards the sums.
 const VERSION: u8 = 3;
 /// The key under which the lists store their progress.
 pub(super) const PROGRESS: &[u8] = b"";
@@ -150,13 +150,15 @@ pub fn is_bare(state: &[u8]) -> bool {
     matches!(state, [_, 0, ..])
 }
 
-/// How far the lists have been built.
+/// The table that a scan of the index is in, and its last key. `None` at the end.
+pub(crate) type ScanPosition = Option<(ListKind, Vec<u8>)>;
+
+/// How far the lists have been built, or the sums counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BuildProgress {
     /// The checkpoint that they were written with. Empty if there is none yet.
-    checkpoint: Vec<u8>,
-    /// The table being listed and its last listed key. `None` once everything is listed.
-    reached: Option<(ListKind, Vec<u8>)>,
+    pub(super) checkpoint: Vec<u8>,
+    pub(super) reached: ScanPosition,
 }
 
 impl BuildProgress {
@@ -177,7 +179,7 @@ impl BuildProgress {
         }
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let (kind, last) = match &self.reached {
             Some((kind, last)) => (*kind as u8, &last[..]),
             None => (3, &[][..]),
@@ -191,7 +193,7 @@ impl BuildProgress {
     }
 
     /// `None` if this release does not understand the format. The lists are then rebuilt.
-    fn decode(stored: &[u8]) -> Option<Self> {
+    pub(super) fn decode(stored: &[u8]) -> Option<Self> {
         let mut from = FieldReader(strip_checksum(PROGRESS, stored).ok()?);
         let [version, kind] = from.array()?;
         let len = usize::from(u16::from_le_bytes(from.array()?));
@@ -460,7 +462,7 @@ impl<'t> ListWriter<'t> {
 }
 
 /// The partition that a row's or chunk's value begins with.
-fn partition_of(value: &[u8]) -> Option<PartitionId> {
+pub(super) fn partition_of(value: &[u8]) -> Option<PartitionId> {
     FieldReader(value).u32().map(PartitionId)
 }
 

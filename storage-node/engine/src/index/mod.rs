@@ -3,23 +3,29 @@
 //! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`], which leads to a rebuild of the
 //! index from the segments alone.
 
+mod aligned;
 pub(crate) mod chunks;
 pub(crate) mod digest;
 pub(crate) mod facts;
 pub(crate) mod links;
 pub(crate) mod lists;
 mod open_tables;
+pub(crate) mod place;
+pub(crate) mod prefetch;
 mod redb_file;
 mod redb_handle;
 pub(crate) mod redb_index;
 mod redb_snapshot;
 mod renewal;
 pub(crate) mod rows;
+pub(crate) mod sums;
 pub(crate) mod table;
 mod tables;
 
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod pin_tests;
 
 use super::segment::record_format::{FactKey, get_location, put_location};
 use crate::disk::Disk;
@@ -28,6 +34,8 @@ use digest::Digest;
 use facts::{CheckpointFacts, FactEntry, SegmentEntry};
 use links::LinkKey;
 use lists::{Leaf, LeafEntry};
+use place::IndexPlace;
+use prefetch::WantedEntry;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
@@ -36,6 +44,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Bound;
 use std::sync::Arc;
+use sums::StoredSums;
 
 /// Why the index cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,6 +119,8 @@ pub trait Snapshot: Send {
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
+    /// The sums, and whether they belong to the last checkpoint.
+    fn sums(&self) -> Result<(StoredSums, bool), IndexError>;
     /// `None` in an index that never saw a checkpoint.
     fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError>;
     /// Whether the snapshot has ended, in which case reads may return data from another one.
@@ -125,6 +136,8 @@ pub struct IndexBatch<'a> {
     pub digests: Vec<(PartitionId, Digest)>,
     /// The segments that the table touches. `None` removes one from the list.
     pub segments: Vec<(u64, Option<SegmentEntry>)>,
+    /// The sums that have changed. Without them, the stored ones go stale.
+    pub(crate) sums: Option<StoredSums>,
     pub checkpoint: CheckpointFacts,
     /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
     pub(crate) with_lists: bool,
@@ -150,6 +163,13 @@ pub trait Index: Send + Sync + Debug {
     /// Copies the next piece of the index to a new file, which finally replaces the old one. Returns whether there is more to do.
     /// Checkpoints continue meanwhile and are included in the copy. Blocks.
     fn renew_on(&self) -> Result<bool, IndexError>;
+    /// Chooses the place and format of later copies, and abandons an unfinished one.
+    fn renew_into(&self, place: IndexPlace);
+    fn place(&self) -> IndexPlace;
+    /// The length of the file, and whether it is [aligned].
+    fn file_facts(&self) -> Result<(u64, bool), IndexError>;
+    /// [Prefetches](prefetch) sorted entries, or all of a small index. Blocks.
+    fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError>;
     /// Abandons an unfinished copy.
     fn stop_renewal(&self);
 }

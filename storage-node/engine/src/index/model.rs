@@ -5,8 +5,9 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use super::facts::{CheckpointFacts, SegmentEntry, TableCounts};
+use super::facts::{CheckpointFacts, SegmentEntry, Stamp, TableCounts};
 use super::lists::{Leaf, ListKind, may_hold_garbage};
+use super::place::IndexPlace;
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
 use super::table::Memtable;
@@ -213,7 +214,9 @@ impl Run {
                 next_sequence: self.wanted.checkpoint,
                 counts: TableCounts::default(),
                 is_rebuilding: false,
+                stamp: Stamp::default(),
             },
+            sums: None,
             with_lists: true,
         };
         let written = write(&self.index, &mut changes);
@@ -342,7 +345,8 @@ impl Run {
 fn open(disk: &SimulatedDisk, random: &mut Random) -> RedbIndex {
     let cache_bytes = if random.chance(1, 2) { 0 } else { 1 << 20 };
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    RedbIndex::open(disk, cache_bytes).unwrap()
+    let place = IndexPlace::new(&disk, None, random.chance(1, 2));
+    RedbIndex::open(place, cache_bytes).unwrap()
 }
 
 /// An earlier release writes rows, and not the lists.

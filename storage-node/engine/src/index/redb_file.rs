@@ -5,12 +5,15 @@
 //! crc32c over: number of the block 8 ‖ its bytes.  A block of zeros throughout was never written.
 //! ```
 //!
+//! From feature level 5, the same blocks are stored [aligned](super::aligned).
+//!
 //! redb does not check pages that it reads: a flipped bit in a branch would make it answer "there is no such row", which
 //! no checksum of a value can catch. So every block carries one. Block 0, redb's header, is left to redb's own sums: it
 //! is written in place, and a power loss in the middle of it must not cost the whole index.
 //!
 //! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 
+use super::aligned::AlignedFile;
 use crate::disk::DiskFile;
 use crate::disk::watchdog::is_abandoned;
 use parking_lot::{Condvar, Mutex};
@@ -21,10 +24,14 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
 
-const DATA_LEN: usize = 4096;
+/// A read that takes so long has waited for a seek or a network.
+const SLOW_READ: Duration = Duration::from_micros(500);
+pub(super) const DATA_LEN: usize = 4096;
 const TRAILER_LEN: usize = 8;
-const BLOCK_LEN: usize = DATA_LEN + TRAILER_LEN;
+pub(super) const BLOCK_LEN: usize = DATA_LEN + TRAILER_LEN;
 
 /// What redb may do to a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,6 +50,7 @@ pub(super) struct FileLease {
     has_failed: AtomicBool,
     is_full: AtomicBool,
     is_sync_failed: AtomicBool,
+    pub(super) slow_reads: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -76,6 +84,7 @@ impl Default for FileLease {
             has_failed: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             is_sync_failed: AtomicBool::new(false),
+            slow_reads: AtomicU64::new(0),
         }
     }
 }
@@ -129,6 +138,8 @@ impl FileLease {
 #[derive(Debug)]
 pub(super) struct RedbFile {
     pub(super) file: Arc<dyn DiskFile>,
+    /// The same file, if it is aligned.
+    pub(super) aligned: Option<Arc<AlignedFile>>,
     pub(super) hold: Arc<FileLease>,
 }
 
@@ -160,11 +171,11 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
     )
 }
 
-fn damage(what: String) -> io::Error {
+pub(super) fn damage(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-fn to_usize(number: u64) -> io::Result<usize> {
+pub(super) fn to_usize(number: u64) -> io::Result<usize> {
     usize::try_from(number).map_err(|_| io::ErrorKind::InvalidInput.into())
 }
 
@@ -176,6 +187,15 @@ fn blocks_of(offset: u64, len: usize) -> io::Result<(u64, usize, usize)> {
 }
 
 impl RedbFile {
+    pub(super) fn open(file: &Arc<dyn DiskFile>, hold: &Arc<FileLease>) -> io::Result<Self> {
+        let aligned = AlignedFile::open(file)?;
+        Ok(Self {
+            file: aligned.clone().map_or(Arc::clone(file), |it| it),
+            aligned,
+            hold: Arc::clone(hold),
+        })
+    }
+
     /// Reads and verifies whole blocks, and returns redb's bytes from them.
     fn read_blocks(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
         let error = match self.read_blocks_once(first, count) {
@@ -196,8 +216,11 @@ impl RedbFile {
         let mut blocks = vec![0; count * BLOCK_LEN];
         let at = first * BLOCK_LEN as u64;
         if !self.file.read_cached_at(at, &mut blocks) {
+            let began = Instant::now();
             // Row lookups may run on an async thread.
             wait_in_place(|| self.file.read_exact_at(at, &mut blocks))?;
+            let slow = u64::from(began.elapsed() >= SLOW_READ);
+            self.hold.slow_reads.fetch_add(slow, Ordering::Relaxed);
         }
         let mut bytes = Vec::with_capacity(count * DATA_LEN);
         for (number, block) in (first..).zip(blocks.chunks_exact(BLOCK_LEN)) {
@@ -280,6 +303,9 @@ impl StorageBackend for RedbFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let _access = self.hold.enter(AccessMode::Writes)?;
+        if let Some(aligned) = &self.aligned {
+            self.hold.note(aligned.write_checksums())?;
+        }
         let result = self.file.sync();
         if result.is_err() {
             self.hold.is_sync_failed.store(true, Ordering::SeqCst);
@@ -399,6 +425,7 @@ mod tests {
         let (let_through, waits) = mpsc::unbounded_channel();
         let file = RedbFile {
             file: Arc::new(Slow(Mutex::new(waits))),
+            aligned: None,
             hold: Arc::default(),
         };
         let read = tokio::spawn(async move {

@@ -4,6 +4,7 @@
 //! redb does not check what it reads and panics on some damage: every value carries our checksum, and every call is
 //! fenced, so that damage becomes a doubt and never takes the process down.
 
+use super::aligned::AlignedFile;
 use super::digest;
 use super::facts::encode_fact_key;
 use super::links;
@@ -22,6 +23,7 @@ use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTrans
 use ringfort_wire::glance::has_outbox;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Runs a redb call, turning a panic into a doubt.
 pub(super) fn fenced<T>(
@@ -56,19 +58,25 @@ pub(super) struct DatabaseHandle {
     /// `None` during a commit, and replaced after it. Dropped before the database.
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
-    file: Arc<dyn DiskFile>,
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) is_aligned: bool,
     hold: Arc<FileLease>,
     leaves_no_trace: bool,
 }
 
 impl DatabaseHandle {
-    /// Opens a file, initialising it if it is empty.
-    pub(super) fn open(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
+    /// Opens a file, initialising it if it is empty: as an aligned one, if `aligns` is set.
+    pub(super) fn open(
+        file: Arc<dyn DiskFile>,
+        cache_bytes: usize,
+        aligns: bool,
+    ) -> Result<Self, IndexError> {
         let hold = Arc::<FileLease>::default();
-        let backend = RedbFile {
-            file: Arc::clone(&file),
-            hold: Arc::clone(&hold),
-        };
+        if aligns && file.is_empty().map_err(failed("measure its file"))? {
+            AlignedFile::format(&*file).map_err(failed("format its file"))?;
+        }
+        let backend = RedbFile::open(&file, &hold).map_err(failed("open"))?;
+        let is_aligned = backend.aligned.is_some();
         let database = fenced("open", || {
             open(backend, cache_bytes).map_err(|error| judge(&hold, "open", error))
         })?;
@@ -77,6 +85,7 @@ impl DatabaseHandle {
             database,
             file,
             hold,
+            is_aligned,
             leaves_no_trace: false,
         })
     }
@@ -92,14 +101,12 @@ impl DatabaseHandle {
         cache_bytes: usize,
     ) -> Result<Self, IndexError> {
         let hold = Arc::<FileLease>::default();
-        let is_whole = is_header_whole(&**file).map_err(failed("read its header"))?;
+        let below = RedbFile::open(file, &hold).map_err(failed("open"))?;
+        let is_whole = is_header_whole(&*below.file).map_err(failed("read its header"))?;
         if !is_whole {
             return Err(doubt("the header of its file does not match its checksum"));
         }
-        let below = RedbFile {
-            file: Arc::clone(file),
-            hold: Arc::clone(&hold),
-        };
+        let is_aligned = below.aligned.is_some();
         let backend = RedbFileReread::new(below).map_err(failed("measure its file"))?;
         let database = fenced("open", || {
             open(backend, cache_bytes).map_err(failed("open"))
@@ -109,6 +116,7 @@ impl DatabaseHandle {
             database,
             file: Arc::clone(file),
             hold,
+            is_aligned,
             leaves_no_trace: true,
         })
     }
@@ -211,6 +219,10 @@ impl DatabaseHandle {
         self.hold.has_failed()
     }
 
+    pub(super) fn slow_reads(&self) -> u64 {
+        self.hold.slow_reads.load(Ordering::Relaxed)
+    }
+
     pub(super) fn file_len(&self) -> std::io::Result<u64> {
         self.file.len()
     }
@@ -309,5 +321,8 @@ fn write_changes(
     let checkpoint = changes.checkpoint.encode(CHECKPOINT);
     let mut meta = transaction.open_table(tables::META)?;
     meta.insert(CHECKPOINT, &checkpoint[..])?;
+    if let Some(sums) = &changes.sums {
+        sums.write(transaction, &checkpoint)?;
+    }
     lists.map_or(Ok(()), |lists| lists.close(&checkpoint))
 }

@@ -1,12 +1,14 @@
 //! The index on disk: redb's file, reopened whenever redb gives up on it, and copied to a new file while in use.
 
 use super::chunks::ChunkEntry;
+use super::place::IndexPlace;
+use super::prefetch::WantedEntry;
 use super::redb_handle::{DatabaseHandle, failed};
 use super::redb_snapshot::RedbSnapshot;
 use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
 use super::{Index, IndexBatch, IndexError, Snapshot};
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use ringfort_types::id::ChunkId;
 use std::io;
@@ -20,7 +22,9 @@ pub(crate) const RENEWED_NAME: &str = "index-renewed";
 ///
 /// Lock order: `writing`, `renewal`, `handle`.
 pub(crate) struct RedbIndex {
-    disk: Arc<dyn Disk>,
+    place: RwLock<IndexPlace>,
+    /// Where copies go. It does not change during one.
+    target: RwLock<IndexPlace>,
     cache_bytes: usize,
     /// Held while writing or opening the file.
     writing: Mutex<()>,
@@ -37,9 +41,12 @@ impl std::fmt::Debug for RedbIndex {
 
 impl RedbIndex {
     /// Opens the file, or creates an empty one.
-    pub(crate) fn open(disk: Arc<dyn Disk>, cache_bytes: usize) -> Result<Self, IndexError> {
+    pub(crate) fn open(place: IndexPlace, cache_bytes: usize) -> Result<Self, IndexError> {
+        // Only here: a file that vanishes later must not pass for an empty index.
+        create_if_missing(&*place.folder).map_err(failed("open its file"))?;
         let index = Self {
-            disk,
+            target: RwLock::new(place.clone()),
+            place: RwLock::new(place),
             cache_bytes,
             writing: Mutex::new(()),
             renewal: Mutex::new(None),
@@ -49,24 +56,18 @@ impl RedbIndex {
         Ok(index)
     }
 
-    fn open_file(&self) -> io::Result<Arc<dyn DiskFile>> {
-        match self.disk.open(INDEX_NAME) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let file = self.disk.create(INDEX_NAME, 0)?;
-                self.disk.sync_directory()?;
-                Ok(file)
-            }
-            opened => opened,
-        }
-    }
-
     /// The handle, reopening the file if necessary. The caller must hold `writing`.
     pub(super) fn handle_to_write(&self) -> Result<Arc<DatabaseHandle>, IndexError> {
         if let Some(handle) = &*self.handle.read() {
             return Ok(Arc::clone(handle));
         }
-        let file = self.open_file().map_err(failed("open its file"))?;
-        let handle = Arc::new(DatabaseHandle::open(file, self.cache_bytes)?);
+        let place = self.place();
+        let file = place
+            .folder
+            .open(INDEX_NAME)
+            .map_err(failed("open its file"))?;
+        let handle = DatabaseHandle::open(file, self.cache_bytes, place.is_aligned)?;
+        let handle = Arc::new(handle);
         *self.handle.write() = Some(Arc::clone(&handle));
         Ok(handle)
     }
@@ -88,48 +89,78 @@ impl RedbIndex {
     }
 
     fn begin_renewal(&self) -> Result<IndexRewrite, IndexError> {
-        self.remove_renewed()
+        let target = self.target.read().clone();
+        remove_if_present(&*target.folder, RENEWED_NAME)
             .map_err(failed("remove an unfinished copy"))?;
+        if target.is_moved && !self.place().is_moved {
+            remove_if_present(&*target.folder, INDEX_NAME).map_err(failed("remove an old file"))?;
+        }
         let handle = self.handle.read().clone();
         let len = handle.map_or(Ok(0), |handle| handle.file_len());
-        let free = self.disk.free_bytes().unwrap_or(u64::MAX);
+        let free = target.folder.free_bytes().unwrap_or(u64::MAX);
         if free < len.map_err(failed("measure its file"))? {
             return Err(IndexError::Full);
         }
-        let file = self.disk.create(RENEWED_NAME, 0).map_err(|error| {
+        let file = target.folder.create(RENEWED_NAME, 0).map_err(|error| {
             if crate::disk::is_full(&error) {
                 return IndexError::Full;
             }
             failed("make a copy")(error)
         })?;
-        IndexRewrite::begin(file, self.cache_bytes)
+        IndexRewrite::begin(file, self.cache_bytes, target.is_aligned)
     }
 
-    fn remove_renewed(&self) -> io::Result<()> {
-        match self.disk.remove(RENEWED_NAME) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
+    fn abandon(&self, renewal: &mut Option<IndexRewrite>) {
+        if let Some(renewal) = renewal.take() {
+            renewal.abandon();
+            // Any leftover is removed by the next renewal or the next start.
+            drop(remove_if_present(&*self.target.read().folder, RENEWED_NAME));
         }
     }
 
-    /// Replaces the file with a complete copy. Takes the lock on `writing`, under which the copy has got every checkpoint.
+    /// Replaces the file with a complete copy. Takes the locks under which the copy has got every checkpoint, and no other begins.
     fn replace_by(
         &self,
         renewed: DatabaseHandle,
-        writing: MutexGuard<'_, ()>,
+        locks: (MutexGuard<'_, ()>, MutexGuard<'_, Option<IndexRewrite>>),
     ) -> Result<(), IndexError> {
-        self.disk
-            .rename(RENEWED_NAME, INDEX_NAME)
-            .map_err(failed("put the copy in place"))?;
+        let (source, target) = (self.place(), self.target.read().clone());
+        let put_in_place = || -> io::Result<()> {
+            target.folder.rename(RENEWED_NAME, INDEX_NAME)?;
+            if target.is_moved != source.is_moved {
+                target.folder.sync_directory()?;
+                source.folder.remove(INDEX_NAME)?;
+            }
+            Ok(())
+        };
+        put_in_place().map_err(failed("put the copy in place"))?;
+        *self.place.write() = target;
         // From here on the copy is the index. A crash may leave either file under the name, but their contents are equal.
         let before = self.handle.write().replace(Arc::new(renewed));
         if let Some(before) = &before {
             before.end_writes();
         }
-        let synced = self.disk.sync_directory();
+        let synced = source.folder.sync_directory();
         // Closing the old file frees it, and checkpoints need not wait for that.
-        drop((writing, before));
+        drop((locks, before));
         synced.map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
+    }
+}
+
+fn create_if_missing(folder: &dyn Disk) -> io::Result<()> {
+    match folder.open(INDEX_NAME) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            folder.create(INDEX_NAME, 0)?;
+            folder.sync_directory()
+        }
+        opened => opened.map(drop),
+    }
+}
+
+pub(crate) fn remove_if_present(folder: &dyn Disk, name: &str) -> io::Result<()> {
+    match folder.remove(name) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
     }
 }
 
@@ -219,20 +250,41 @@ impl Index for RedbIndex {
             }
             other => return other,
         }
-        let writing = self.writing.lock();
-        let whole = self.renewal.lock().take().map(IndexRewrite::finish);
-        match whole {
-            Some(renewed) => self.replace_by(renewed?, writing).map(|()| false),
+        let mut locks = (self.writing.lock(), self.renewal.lock());
+        // Another caller may have finished this copy, and begun the next.
+        match locks.1.take_if(|it| it.is_complete()) {
+            Some(renewal) => self.replace_by(renewal.finish()?, locks).map(|()| false),
             None => Ok(true),
         }
     }
 
+    fn renew_into(&self, place: IndexPlace) {
+        let mut renewal = self.renewal.lock();
+        self.abandon(&mut renewal);
+        *self.target.write() = place;
+    }
+
+    fn place(&self) -> IndexPlace {
+        self.place.read().clone()
+    }
+
+    fn file_facts(&self) -> Result<(u64, bool), IndexError> {
+        let handle = self.handle_to_read()?;
+        let len = handle.file_len().map_err(failed("measure its file"))?;
+        Ok((len, handle.is_aligned))
+    }
+
+    fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError> {
+        let handle = self.handle_to_read()?;
+        let Some(entries) = entries else {
+            handle.read_whole(usize::MAX);
+            return Ok(());
+        };
+        handle.prefetch(entries)
+    }
+
     fn stop_renewal(&self) {
-        if let Some(renewal) = self.renewal.lock().take() {
-            renewal.abandon();
-            // Any leftover is removed by the next renewal or the next start.
-            drop(self.remove_renewed());
-        }
+        self.abandon(&mut self.renewal.lock());
     }
 }
 

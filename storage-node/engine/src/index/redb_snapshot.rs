@@ -7,6 +7,7 @@ use super::links::LinkKey;
 use super::lists::{self, BuildProgress, Leaf, LeafEntry, PROGRESS};
 use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
+use super::sums::{self, StoredSums};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexError, RowList, RowRange, Snapshot, doubt, strip_checksum};
 use crate::segment::record_format::FactKey;
@@ -71,7 +72,7 @@ impl RedbSnapshot {
         }
     }
 
-    fn get<T>(
+    pub(super) fn get<T>(
         &self,
         definition: Definition,
         key: &[u8],
@@ -268,6 +269,18 @@ impl Snapshot for RedbSnapshot {
 
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError> {
         self.range(tables::DIGESTS, ALL, usize::MAX, Digest::decode)
+    }
+
+    fn sums(&self) -> Result<(StoredSums, bool), IndexError> {
+        let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
+        let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
+        let progress = self.get(tables::SUMS, PROGRESS, raw)?;
+        let progress = progress.as_deref().and_then(BuildProgress::decode);
+        let are_current = progress.as_ref().map(|it| &it.checkpoint) == checkpoint.as_ref();
+        let entries = (Bound::Excluded(PROGRESS), Bound::Unbounded);
+        let totals = self.range(tables::SUMS, entries, usize::MAX, sums::decode)?;
+        let reached = progress.and_then(|it| it.reached);
+        Ok((StoredSums { totals, reached }, are_current))
     }
 
     fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError> {

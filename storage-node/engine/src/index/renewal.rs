@@ -24,9 +24,13 @@ pub(super) struct IndexRewrite {
 
 impl IndexRewrite {
     /// Starts a copy in an empty file.
-    pub(super) fn begin(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
+    pub(super) fn begin(
+        file: Arc<dyn DiskFile>,
+        cache_bytes: usize,
+        aligns: bool,
+    ) -> Result<Self, IndexError> {
         Ok(Self {
-            to: DatabaseHandle::open(file, cache_bytes).map_err(of_the_copy)?,
+            to: DatabaseHandle::open(file, cache_bytes, aligns).map_err(of_the_copy)?,
             tables: &tables::ALL,
             after: None,
             failure: None,
@@ -46,14 +50,20 @@ impl IndexRewrite {
         self.reads_failed += 1;
         let page = read()?.page(*table, self.after.as_deref(), PIECE_BYTES)?;
         self.reads_failed = 0;
-        self.note(self.to.insert(*table, &page.entries));
+        if !page.entries.is_empty() {
+            self.note(self.to.insert(*table, &page.entries));
+        }
         self.check()?;
         if page.is_last {
             (self.tables, self.after) = (rest, None);
         } else {
             self.after = page.entries.into_iter().next_back().map(|(key, _)| key);
         }
-        Ok(!self.tables.is_empty())
+        Ok(!self.is_complete())
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.tables.is_empty()
     }
 
     /// Applies a checkpoint to the copy, after it was written to the index.

@@ -3,6 +3,7 @@
 use super::chunks::ChunkEntry;
 use super::links::LinkKey;
 use super::rows::{RowEntry, RowTable};
+use super::sums::SumKey;
 use crate::segment::record_format::FactKey;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
@@ -27,6 +28,8 @@ pub(crate) struct Memtable {
     pub digests: BTreeSet<PartitionId>,
     /// Segments whose entries have changed, or that are gone.
     pub segments: BTreeSet<u64>,
+    /// Sums that have changed.
+    pub sums: BTreeSet<SumKey>,
     bytes: usize,
 }
 
@@ -89,6 +92,7 @@ impl Memtable {
         self.facts.extend(newer.facts);
         self.digests.extend(newer.digests);
         self.segments.extend(newer.segments);
+        self.sums.extend(newer.sums);
     }
 
     /// The number of changed keys.

@@ -13,6 +13,7 @@ pub(super) const LINKS: Definition = TableDefinition::new("links");
 pub(super) const FACTS: Definition = TableDefinition::new("facts");
 pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
+pub(super) const SUMS: Definition = TableDefinition::new("sums");
 pub(super) const META: Definition = TableDefinition::new("meta");
 /// Copies of the object rows that hold unpublished events. Unlike the lists, it is always complete: it is asked every second, and
 /// no release that ignores it can read such a row.
@@ -23,8 +24,8 @@ pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
 /// All tables except the lists. A copy needs each table complete before those that are derived from it.
-pub(super) const ALL: [Definition; 9] = [
-    OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, META,
+pub(super) const ALL: [Definition; 10] = [
+    OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, SUMS, META,
 ];
 
 /// The one key of [`META`].

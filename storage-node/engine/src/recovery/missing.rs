@@ -1,20 +1,24 @@
 //! Checks that no segment is missing before the index is rebuilt.
 //!
-//! Compaction deletes segments, so only the old index can show that one is missing. A rebuild loses what that segment held: rows,
+//! Compaction deletes segments, so a gap in their numbers proves nothing. A rebuild loses what that segment held: rows,
 //! and also removals, without which older segments bring back removed data. So before the old index is deleted, the disk durably
 //! gives up its identity in every partition, and rewrites the facts that survive only in the index. It becomes a new member
 //! everywhere, and copies what it lacks.
 //!
-//! If the old index cannot even list the segments, there is no way to tell, and the rebuild proceeds.
+//! If the old index cannot even list the segments, the inventory does. Nothing then says what a missing one held, so the disk
+//! does not open. Without an inventory there is no way to tell, and the rebuild proceeds.
 
 use super::super::index::facts::{CheckpointFacts, SegmentEntry};
-use super::super::index::redb_index::{INDEX_NAME, RedbIndex};
+use super::super::index::place::IndexPlace;
+use super::super::index::redb_index::RedbIndex;
 use super::super::index::{Index, IndexError};
 use super::super::segment::file::segment_number;
 use super::super::types::{EngineError, EngineOptions};
 use super::{Recovery, lost};
+use crate::Engine;
 use crate::disk::Disk;
 use crate::disk::watchdog::Watchdog;
+use crate::inventory::{Inventory, mismatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -25,7 +29,7 @@ pub(super) fn give_up_what_is_gone(
     options: &EngineOptions,
     names: &[String],
 ) -> Result<Vec<u64>, EngineError> {
-    let missing = find(disk, options, names);
+    let missing = find(disk, options, names)?;
     let Some(first) = missing.first() else {
         return Ok(missing);
     };
@@ -41,25 +45,46 @@ pub(super) fn give_up_what_is_gone(
         }
         Err(doubt) => doubt,
     };
-    Err(lost(
+    Err(unknown_loss(*first, &doubt))
+}
+
+fn unknown_loss(segment: u64, doubt: &str) -> EngineError {
+    lost(
         format!("a segment is missing, and the index cannot tell what it held ({doubt})"),
-        format!("segment {first:016x}"),
-    ))
+        format!("segment {segment:016x}"),
+    )
+}
+
+/// Refuses to build an index from fewer segments than the inventory lists.
+pub(super) fn check_inventory(
+    inventory: Option<&Inventory>,
+    there: &BTreeSet<u64>,
+) -> Result<(), EngineError> {
+    match inventory.and_then(|it| it.missing(there).pop()) {
+        Some(segment) => Err(unknown_loss(segment, "it is lost or outdated")),
+        None => Ok(()),
+    }
 }
 
 /// The missing segments, as far as the index can tell.
-fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<u64> {
-    if !names.iter().any(|name| name == INDEX_NAME) {
-        return Vec::new();
-    }
-    let Ok((listed, Some(checkpoint))) = read(disk, options) else {
-        return Vec::new();
+fn find(
+    disk: &Arc<dyn Disk>,
+    options: &EngineOptions,
+    names: &[String],
+) -> Result<Vec<u64>, EngineError> {
+    let (inventory, ids) = (Inventory::read(&**disk)?, Engine::ids_of(&**disk)?);
+    let (place, exists) = IndexPlace::find(disk, options, inventory.as_ref())?;
+    let Some(Ok((listed, Some(checkpoint)))) = exists.then(|| read(place, options)) else {
+        return Ok(Vec::new());
     };
+    if ids.is_some_and(|(id, _)| mismatch(&checkpoint, id, inventory.as_ref()).is_some()) {
+        return Ok(Vec::new());
+    }
     let there: BTreeSet<u64> = names
         .iter()
         .filter_map(|name| segment_number(name))
         .collect();
-    missing_segments(listed, &checkpoint, &there)
+    Ok(missing_segments(listed, &checkpoint, &there))
 }
 
 /// The segments that a checkpoint needs, and that are not `there`.
@@ -80,8 +105,8 @@ pub(crate) fn missing_segments(
 
 type IndexedRecord = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
 
-fn read(disk: &Arc<dyn Disk>, options: &EngineOptions) -> Result<IndexedRecord, IndexError> {
-    let index = RedbIndex::open(Arc::clone(disk), options.index_cache_bytes)?;
+fn read(place: IndexPlace, options: &EngineOptions) -> Result<IndexedRecord, IndexError> {
+    let index = RedbIndex::open(place, options.index_cache_bytes)?;
     let snapshot = index.snapshot()?;
     Ok((snapshot.segments()?, snapshot.checkpoint()?))
 }

@@ -154,6 +154,7 @@ impl IndexScan {
     fn rest(&mut self) -> Result<(), IndexError> {
         self.snapshot.facts()?;
         self.snapshot.segments()?;
+        self.snapshot.sums()?;
         let Some(checkpoint) = self.snapshot.checkpoint()? else {
             return Ok(());
         };

@@ -4,6 +4,7 @@
 mod faults;
 mod folder;
 mod index;
+mod index_folder;
 mod large;
 mod links;
 mod model;

@@ -4,16 +4,17 @@
 //! so; the highest ballot counts; an index built anew from the segments says the same. A link is a chunk like any other, whatever
 //! becomes of its source. When everything is deleted, all space returns.
 
+use crate::index_folder::{INDEX, put_index};
 use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
 use ringfort_engine::scrub::ScrubCursor;
-use ringfort_engine::testing::{link, miscounted_segments};
+use ringfort_engine::testing::{indexed_sizes, link, miscounted_segments};
 use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{Generation, PartitionId};
+use ringfort_ring::id::{ClusterId, DiskId, Generation, PartitionId};
 use ringfort_types::id::RowKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -314,6 +315,7 @@ fn check_lists(engine: &Engine, held: &Held) {
     }
     assert_eq!(now(engine.walk_index(None)), Ok(None));
     assert_eq!(miscounted_segments(engine), [0; 0]);
+    assert_eq!(engine.partition_sizes(), Some(indexed_sizes(engine)));
     let stats = engine.stats();
     assert_eq!(
         (stats.rows, stats.parts, stats.chunks),
@@ -483,6 +485,7 @@ fn run(seed: u64) -> (u64, usize, u64) {
         }
     }
     let segments = segments(&disk).len();
+    compact_all(&engine);
     drop(engine);
     disk.set_files_max(None);
     delete_all(&disk, &mut model, seed);
@@ -491,7 +494,6 @@ fn run(seed: u64) -> (u64, usize, u64) {
 
 /// Deletes every row and chunk. Little more than the removals remains, and a rebuild brings nothing back.
 fn delete_all(disk: &SimulatedDisk, model: &mut Model, seed: u64) {
-    // Compaction would never finish with the smallest segments, which are mostly padding.
     let (engine, _) = open(disk, options());
     let rows = held(&engine, model).rows.into_iter();
     let rows = rows.filter_map(|(key, row)| Some(Change::Drop(key, row?.0)));
@@ -559,6 +561,146 @@ fn run_short_lives(seed: u64) {
             _ => Vec::new(),
         };
     }
+}
+
+/// A disk, and the device for its index.
+struct Devices {
+    disk: SimulatedDisk,
+    ssd: SimulatedDisk,
+    uses_ssd: bool,
+}
+
+impl Devices {
+    fn options(&self, random: &mut Random) -> EngineOptions {
+        EngineOptions {
+            checkpoint_rows: usize::try_from(4 + random.below(30)).unwrap(),
+            segment_bytes: (1 + random.below(5)) * (4 << 10),
+            index_folder: self.uses_ssd.then(|| shared(&self.ssd)),
+            boot: u128::from(random.next_u64()).to_le_bytes(),
+            ..options()
+        }
+    }
+
+    fn copy(&self) -> Self {
+        Self {
+            disk: self.disk.copy_of_synced(),
+            ssd: self.ssd.copy_of_synced(),
+            uses_ssd: self.uses_ssd,
+        }
+    }
+
+    fn index(&self) -> Option<Vec<u8>> {
+        self.disk.bytes(INDEX).or_else(|| self.ssd.bytes(INDEX))
+    }
+
+    fn fail_one_within(&self, operations: u64, random: &mut Random) {
+        let fails_ssd = self.uses_ssd && random.chance(1, 3);
+        let device = if fails_ssd { &self.ssd } else { &self.disk };
+        device.crash_after(1 + random.below(operations));
+    }
+
+    fn is_down(&self) -> bool {
+        self.disk.is_down() || self.ssd.is_down()
+    }
+
+    fn restart(&self, random: &mut Random) {
+        let keeps_power = random.chance(1, 3);
+        for device in [&self.disk, &self.ssd] {
+            if keeps_power {
+                device.kill()
+            } else {
+                device.crash()
+            }
+        }
+    }
+
+    /// The index of a copy that has gone its own way, or of another disk.
+    fn strange_index(&self, model: &Model, random: &mut Random, step: u64) -> Option<Vec<u8>> {
+        let mut other = self.copy();
+        let options = other.options(random);
+        let engine = if random.chance(2, 3) {
+            open(&other.disk, options).0
+        } else {
+            other.disk = SimulatedDisk::new(step);
+            Engine::create(
+                shared(&other.disk),
+                DiskId([8; 16]),
+                ClusterId([2; 16]),
+                options,
+            )
+            .unwrap()
+        };
+        for _ in 0..random.below(10) {
+            act(&engine, &other.disk, &mut model.clone(), random, step);
+        }
+        now(engine.checkpoint()).unwrap();
+        other.index()
+    }
+}
+
+/// The index is converted or moved, and either device fails. Between two lives, the index may be lost, or exchanged for an older
+/// one, a copy's or another disk's. None of that may cost a record or an identity.
+fn run_with_wrong_indexes(seed: u64) {
+    let random = &mut Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
+    let devices = Devices {
+        disk: SimulatedDisk::new(seed),
+        ssd: SimulatedDisk::new(!seed),
+        uses_ssd: random.chance(2, 3),
+    };
+    let disk = &devices.disk;
+    let mut engine = create(disk, devices.options(random));
+    let (mut model, mut indexes, mut is_upgraded, mut step) = (Model::new(), vec![None], false, 1);
+    model.prefers_chunks = random.chance(1, 2);
+    for _life in 0..5 {
+        devices.fail_one_within(300, random);
+        for _ in 0..30 {
+            let (kind, mut turn) = (random.below(24), || {
+                step += 1;
+                act(&engine, disk, &mut model, random, step);
+            });
+            match kind {
+                _ if devices.is_down() => break,
+                0..3 => is_upgraded |= with_turns(engine.upgrade_index(None), turn).is_ok(),
+                3 => indexes.push(devices.copy().index()),
+                4 => drop(now(engine.compact_once(u64::MAX))),
+                _ => turn(),
+            }
+        }
+        devices.restart(random);
+        drop(engine);
+        if random.chance(1, 4) {
+            indexes.push(devices.strange_index(&model, random, step));
+        }
+        if is_upgraded && random.chance(1, 2) {
+            let back = usize::try_from(random.below(4)).unwrap();
+            let index = indexes.iter().nth_back(back).filter(|_| back < 3);
+            let is_on_ssd = devices.uses_ssd && random.chance(7, 8);
+            put_index(
+                if is_on_ssd { &devices.ssd } else { disk },
+                index.and_then(Option::as_deref),
+            );
+        }
+        while random.chance(1, 3) {
+            devices.fail_one_within(50, random);
+            let opened = Engine::open(shared(disk), devices.options(random));
+            assert!(opened.is_ok() || devices.is_down(), "{opened:?}");
+            devices.restart(random);
+        }
+        let report;
+        (engine, report) = open(disk, devices.options(random));
+        assert!(
+            report.rot.is_empty() && report.missing_segments.is_empty(),
+            "{report:?}"
+        );
+        assert!(report.lost_partitions.is_empty() && report.lost_chunks.is_empty());
+        let found = held(&engine, &model);
+        settle(&mut model, &found, seed);
+    }
+}
+
+#[test]
+fn a_lost_stale_or_strange_index_loses_nothing() {
+    for_each_seed(10, run_with_wrong_indexes);
 }
 
 /// Checks `RINGFORT_SEEDS` seeds, divided by `divisor`, or fresh ones for `RINGFORT_MINUTES`. `RINGFORT_SEED` sets the first.

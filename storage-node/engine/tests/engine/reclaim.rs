@@ -2,7 +2,7 @@
 use crate::scrub::{leave, mend, scrub};
 use crate::support::*;
 use ringfort_engine::disk::simulated::{DiskOperation, Random, SimulatedDisk};
-use ringfort_engine::{CorruptContent, CorruptRange, Engine, Mutation};
+use ringfort_engine::{CorruptContent, CorruptRange, Engine, EngineOptions, Mutation};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -71,7 +71,7 @@ fn room_comes_back_and_nothing_is_lost() {
 
 #[test]
 fn small_records_are_copied_a_thousand_at_a_time() {
-    let options = ringfort_engine::EngineOptions {
+    let options = EngineOptions {
         segment_bytes: 4 << 20,
         commit_bytes: 4 << 20,
         ..options()
@@ -395,4 +395,72 @@ fn a_long_chunk_starts_on_a_page_and_reads_back_after_a_rebuild_of_the_index() {
     drop(engine);
     let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
     assert!(read_chunk(&engine, chunk_id(1)).unwrap() == data);
+}
+
+/// Each record gets a segment of its own, as on a disk without room. That is mostly padding, and so is its copy's.
+#[test]
+fn padding_is_not_compacted_for_ever() {
+    let options = EngineOptions {
+        segment_bytes: 0,
+        ..options()
+    };
+    let engine = create(&SimulatedDisk::new(1), options);
+    for number in 0..20 {
+        write(&engine, row(&object(&format!("k{number}")), 1, 0)).unwrap();
+        compact_all(&engine);
+    }
+    assert!(engine.stats().records <= 40, "{:?}", engine.stats());
+}
+
+/// Fills so much of the space above twice the reserve, overwrites at random, and deletes all. Returns the tenths of bytes that were
+/// logged for each byte overwritten.
+fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
+    const LEN: u16 = 32 << 10;
+    let (disk, mut random) = (SimulatedDisk::new(1), Random::new(1));
+    let options = EngineOptions {
+        segment_bytes: 1 << 20,
+        commit_bytes: 1 << 20,
+        reserve_bytes: 4 << 20,
+        index_folder: Some(shared(&SimulatedDisk::new(1))),
+        ..options()
+    };
+    disk.set_capacity(Some(49 << 20));
+    let engine = create(&disk, options);
+    now(engine.upgrade_index(None)).unwrap();
+    let (keys, bytes, mut time) = (
+        (40 << 20) * full_percent / 100 / u64::from(LEN + 512),
+        pattern(1, LEN.into()),
+        0,
+    );
+    let mut put = |number: u64, len: u16| {
+        time += 1;
+        let mut new = row(&object(&format!("k{number}")), time, 0);
+        if let Mutation::Row { body, .. } = &mut new {
+            *body = bytes.slice(..usize::from(len));
+        }
+        write(&engine, new).unwrap();
+        assert!(!engine.is_full());
+        while now(engine.compact_once(1 << 20)).unwrap().has_more {}
+    };
+    (0..keys).for_each(|number| put(number, LEN));
+    (0..overwrites).for_each(|_| put(random.below(keys), LEN));
+    let before = engine.stats().bytes_appended;
+    (0..overwrites).for_each(|_| put(random.below(keys), LEN));
+    let logged = engine.stats().bytes_appended - before;
+    (0..keys).for_each(|number| put(number, 0));
+    assert!(disk.used_bytes() < 3 << 20, "{:?}", engine.stats());
+    logged * 10 / (overwrites * u64::from(LEN))
+}
+
+#[test]
+fn compaction_waits_until_the_room_is_needed() {
+    let tenths = cost_of_overwrites(85, 500);
+    println!("{tenths} bytes logged for 10");
+    assert!(tenths < 50);
+}
+
+#[test]
+fn a_disk_that_is_95_percent_full_takes_overwrites_and_deletes() {
+    let tenths = cost_of_overwrites(95, 150);
+    assert!(tenths < 150, "{tenths}");
 }

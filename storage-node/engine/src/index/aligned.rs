@@ -1,0 +1,165 @@
+//! The index file from feature level 5. Each block fills one page, so the kernel need not read a page before it writes.
+//!
+//! ```text
+//! file  := "RFINDEX2", padded to 4096 bytes ‖ group*
+//! group := 65,536 checksums, 4 bytes each ‖ up to 65,536 blocks of 4096 bytes
+//! ```
+//!
+//! The checksums stay in memory, and reach the disk with their blocks' sync. redb overwrites only free blocks, so a torn page of
+//! checksums still has those of all live ones.
+
+use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize};
+use crate::disk::DiskFile;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+const MAGIC: [u8; 8] = *b"RFINDEX2";
+const SUMS_PER_PAGE: usize = DATA_LEN / 4;
+const SUM_PAGES: usize = 64;
+const GROUP_BLOCKS: usize = SUM_PAGES * SUMS_PER_PAGE;
+const GROUP_PAGES: usize = SUM_PAGES + GROUP_BLOCKS;
+
+/// Shows an aligned file as the blocks with trailers that [`super::redb_file`] reads and writes.
+#[derive(Debug)]
+pub(super) struct AlignedFile {
+    file: Arc<dyn DiskFile>,
+    checksums: Mutex<Checksums>,
+}
+
+#[derive(Debug)]
+struct Checksums {
+    /// By block, in whole pages.
+    all: Vec<[u8; 4]>,
+    /// The first block of each page that has changed.
+    unwritten: BTreeSet<usize>,
+}
+
+/// The offset of the page with a block's checksum.
+fn checksums_at(block: usize) -> u64 {
+    let page = 1 + block / GROUP_BLOCKS * GROUP_PAGES + block % GROUP_BLOCKS / SUMS_PER_PAGE;
+    page as u64 * DATA_LEN as u64
+}
+
+fn block_at(block: usize) -> u64 {
+    (1 + (block / GROUP_BLOCKS + 1) * SUM_PAGES + block) as u64 * DATA_LEN as u64
+}
+
+fn blocks_in(file: &dyn DiskFile) -> io::Result<usize> {
+    let pages = to_usize(file.len()? / DATA_LEN as u64)?.saturating_sub(1);
+    Ok(pages / GROUP_PAGES * GROUP_BLOCKS + (pages % GROUP_PAGES).saturating_sub(SUM_PAGES))
+}
+
+/// Tries twice. A place that cannot be read while the end of the file can is damaged.
+fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Result<()> {
+    file.read_exact_at(offset, into).or_else(|_| {
+        file.read_exact_at(file.len()?.saturating_sub(1), &mut [0])?;
+        let again = file.read_exact_at(offset, into);
+        again.map_err(|error| damage(format!("offset {offset} of the index: {error}")))
+    })
+}
+
+impl AlignedFile {
+    /// Makes an empty file an aligned one. redb's first sync makes that durable.
+    pub(super) fn format(file: &dyn DiskFile) -> io::Result<()> {
+        file.write_all_at(0, &[IoSlice::new(&MAGIC)])
+    }
+
+    /// `None` if the file has the older format.
+    pub(super) fn open(file: &Arc<dyn DiskFile>) -> io::Result<Option<Arc<Self>>> {
+        let mut magic = [0; MAGIC.len()];
+        if file.len()? >= MAGIC.len() as u64 {
+            read_metadata(&**file, 0, &mut magic)?;
+        }
+        if magic != MAGIC {
+            return Ok(None);
+        }
+        let mut all = vec![[0; 4]; blocks_in(&**file)?.next_multiple_of(SUMS_PER_PAGE)];
+        for (group, sums) in all.chunks_mut(GROUP_BLOCKS).enumerate() {
+            let offset = checksums_at(group * GROUP_BLOCKS);
+            read_metadata(&**file, offset, sums.as_flattened_mut())?;
+        }
+        let unwritten = BTreeSet::new();
+        Ok(Some(Arc::new(Self {
+            file: Arc::clone(file),
+            checksums: Mutex::new(Checksums { all, unwritten }),
+        })))
+    }
+
+    fn read_with(
+        &self,
+        (offset, into): (u64, &mut [u8]),
+        read: impl Fn(u64, &mut [u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let first = to_usize(offset / BLOCK_LEN as u64)?;
+        for (number, block) in (first..).zip(into.chunks_exact_mut(BLOCK_LEN)) {
+            let (data, trailer) = block.split_at_mut(DATA_LEN);
+            read(block_at(number), data)?;
+            trailer.fill(0);
+            if data.iter().any(|byte| *byte != 0) {
+                let sum = self.checksums.lock().all.get(number).copied();
+                trailer[..4].copy_from_slice(&sum.unwrap_or_default());
+                trailer[4] = 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Must precede each sync. Readers do not wait for it.
+    pub(super) fn write_checksums(&self) -> io::Result<()> {
+        let unwritten = std::mem::take(&mut self.checksums.lock().unwritten);
+        unwritten.into_iter().try_for_each(|first| {
+            let page = self.checksums.lock().all[first..][..SUMS_PER_PAGE].concat();
+            self.file
+                .write_all_at(checksums_at(first), &[IoSlice::new(&page)])
+        })
+    }
+}
+
+impl DiskFile for AlignedFile {
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_with((offset, into), |at, data| self.file.read_exact_at(at, data))
+    }
+
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
+        let read = |at, data: &mut [u8]| match self.file.read_cached_at(at, data) {
+            true => Ok(()),
+            false => Err(io::ErrorKind::WouldBlock.into()),
+        };
+        self.read_with((offset, into), read).is_ok()
+    }
+
+    /// Takes each block as two parts: its bytes and its trailer.
+    fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        let first = to_usize(offset / BLOCK_LEN as u64)?;
+        for (number, block) in (first..).zip(parts.chunks_exact(2)) {
+            self.file.write_all_at(block_at(number), &block[..1])?;
+            let mut checksums = self.checksums.lock();
+            let sum = checksums.all.get_mut(number);
+            sum.ok_or(io::ErrorKind::UnexpectedEof)?
+                .copy_from_slice(&block[1][..4]);
+            checksums.unwritten.insert(number - number % SUMS_PER_PAGE);
+        }
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(blocks_in(&*self.file)? as u64 * BLOCK_LEN as u64)
+    }
+
+    fn set_len(&self, len_bytes: u64) -> io::Result<()> {
+        let blocks = to_usize(len_bytes / BLOCK_LEN as u64)?;
+        self.file.set_len(block_at(blocks))?;
+        let mut checksums = self.checksums.lock();
+        checksums.unwritten.retain(|first| *first < blocks);
+        checksums
+            .all
+            .resize(blocks.next_multiple_of(SUMS_PER_PAGE), [0; 4]);
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Where a disk's index is: among its segments, or in a folder on a faster device. A move ends when the first file is removed.
+
+use super::redb_index::INDEX_NAME;
+use crate::disk::Disk;
+use crate::inventory::Inventory;
+use crate::recovery::io_failure;
+use crate::store::Store;
+use crate::{Engine, EngineError, EngineOptions};
+use std::sync::Arc;
+
+#[derive(Clone, Debug)]
+pub struct IndexPlace {
+    pub(crate) folder: Arc<dyn Disk>,
+    /// Whether the folder is apart from the segments.
+    pub(crate) is_moved: bool,
+    /// Whether new files are [aligned](super::aligned).
+    pub(crate) is_aligned: bool,
+}
+
+impl IndexPlace {
+    pub(crate) fn new(
+        disk: &Arc<dyn Disk>,
+        apart: Option<&Arc<dyn Disk>>,
+        is_aligned: bool,
+    ) -> Self {
+        Self {
+            folder: Arc::clone(apart.unwrap_or(disk)),
+            is_moved: apart.is_some(),
+            is_aligned,
+        }
+    }
+
+    /// Where the index of a closed disk is, or will be rebuilt, and whether its file exists.
+    pub(crate) fn find(
+        disk: &Arc<dyn Disk>,
+        options: &EngineOptions,
+        inventory: Option<&Inventory>,
+    ) -> Result<(Self, bool), EngineError> {
+        let is_moved = is_moved(&**disk, inventory)?;
+        let apart = options.index_folder.as_ref().filter(|_| is_moved);
+        let place = Self::new(disk, apart, inventory.is_some());
+        has_index(&*place.folder).map(|exists| (place, exists))
+    }
+}
+
+fn has_index(folder: &dyn Disk) -> Result<bool, EngineError> {
+    let names = folder.list().map_err(io_failure("look for the index"))?;
+    Ok(names.iter().any(|name| name == INDEX_NAME))
+}
+
+fn is_moved(disk: &dyn Disk, inventory: Option<&Inventory>) -> Result<bool, EngineError> {
+    Ok(inventory.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
+}
+
+impl Engine {
+    /// Whether opening this disk needs [`EngineOptions::index_folder`], or a rebuild. Blocks.
+    ///
+    /// # Errors
+    /// `Io` if a system call fails.
+    pub fn is_index_moved(disk: &dyn Disk) -> Result<bool, EngineError> {
+        is_moved(disk, Inventory::read(disk)?.as_ref())
+    }
+
+    /// Gives the disk an inventory and an aligned index, which moves to [`EngineOptions::index_folder`]. Needs feature level 5.
+    /// Does nothing if that is done, or while it would fill the disk.
+    ///
+    /// # Errors
+    /// As [`Engine::renew_index`].
+    pub async fn upgrade_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
+        if self.on_a_thread(|it| it.store.begin_upgrade()).await? {
+            self.renew_index(bytes_per_s).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Returns whether the index is to be copied.
+    fn begin_upgrade(&self) -> Result<bool, EngineError> {
+        let wanted = IndexPlace::new(&self.disk, self.options.index_folder.as_ref(), true);
+        let (len, is_aligned) = self.reading(|| self.index.file_facts())?;
+        let is_there = is_aligned && self.index.place().is_moved == wanted.is_moved;
+        let needed = match is_there || wanted.is_moved {
+            true => self.options.left_by_compaction(),
+            false => self.options.reserve_bytes.saturating_add(len),
+        };
+        if (is_there && self.inventory.lock().is_some()) || self.ask_free_bytes() < needed {
+            return Ok(false);
+        }
+        self.gate.check()?;
+        // Even a write that fails may leave an inventory, which must then be kept up to date.
+        self.inventory.lock().get_or_insert_default().is_index_moved = wanted.is_moved;
+        self.update_inventory()?;
+        let synced = self.disk.sync_directory();
+        synced.map_err(io_failure("sync the data folder"))?;
+        self.index.renew_into(wanted);
+        self.prefetch_all().map(|()| !is_there)
+    }
+
+    /// Whether the index's lists may use space. They give way to compaction if they share its disk.
+    pub(crate) fn has_room_for_lists(&self, free_min_bytes: u64) -> bool {
+        self.ask_free_bytes() >= free_min_bytes || self.index.place().is_moved
+    }
+}

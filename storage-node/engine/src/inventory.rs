@@ -1,0 +1,135 @@
+//! What a disk knows without its index, from feature level 5: which segments it needs, and which index it trusts.
+//!
+//! ```text
+//! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ zeros to a whole page
+//! ```
+//!
+//! It is written at each start, and before a segment is deleted. Its two copies are overwritten in turn, which needs no free space.
+//! Nothing relies on a change before both have it, so either copy will do.
+
+use crate::disk::{Disk, PAGE_BYTES};
+use crate::index::facts::{CheckpointFacts, Stamp};
+use crate::recovery::io_failure;
+use crate::segment::record_format::FieldReader;
+use crate::store::Store;
+use crate::types::EngineError;
+use ringfort_ring::id::DiskId;
+use std::collections::BTreeSet;
+use std::io::{self, IoSlice};
+
+pub(crate) const INVENTORY_NAMES: [&str; 2] = ["inventory", "inventory.copy"];
+const MAGIC: [u8; 8] = *b"RFINVEN1";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Inventory {
+    /// The oldest checkpoint that fits the log.
+    pub(crate) oldest: Stamp,
+    /// The run that writes all later ones.
+    pub(crate) run: [u8; 16],
+    /// Whether the index is in a folder of its own, unless the disk still has one.
+    pub(crate) is_index_moved: bool,
+    /// The segments with live records, and the newest. All later ones are needed too.
+    pub(crate) segments: Vec<u64>,
+}
+
+/// Why a disk must not rely on the index with this checkpoint.
+pub(crate) fn mismatch(
+    checkpoint: &CheckpointFacts,
+    disk: DiskId,
+    inventory: Option<&Inventory>,
+) -> Option<&'static str> {
+    if checkpoint.disk_id != disk {
+        return Some("the index belongs to another disk");
+    }
+    let (stamp, inventory) = (checkpoint.stamp, inventory?);
+    let is_later = stamp.run == inventory.run && stamp.number > inventory.oldest.number;
+    (stamp != inventory.oldest && !is_later)
+        .then_some("the index is outdated, or belongs to a copy of this disk")
+}
+
+impl Inventory {
+    /// `None` if no copy is intact.
+    pub(crate) fn read(disk: &dyn Disk) -> Result<Option<Self>, EngineError> {
+        match INVENTORY_NAMES.map(|name| Self::read_copy(disk, name)) {
+            [Ok(Some(it)), _] | [_, Ok(Some(it))] => Ok(Some(it)),
+            [first, second] => first.and(second).map_err(io_failure("read the inventory")),
+        }
+    }
+
+    fn read_copy(disk: &dyn Disk, name: &str) -> io::Result<Option<Self>> {
+        let file = match disk.open(name) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+        file.read_exact_at(0, &mut bytes)?;
+        Ok(Self::decode(&bytes))
+    }
+
+    pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), EngineError> {
+        let (mut names, mut bytes) = (INVENTORY_NAMES, self.encode());
+        bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
+        // The only intact copy goes last.
+        names.sort_by_key(|name| matches!(Self::read_copy(disk, name), Ok(Some(_))));
+        let write_copy = |name| {
+            let file = match disk.open(name) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name, 0)?,
+                opened => opened?,
+            };
+            file.write_all_at(0, &[IoSlice::new(&bytes)])?;
+            file.sync()
+        };
+        let written = names.into_iter().try_for_each(write_copy);
+        written.map_err(io_failure("write the inventory"))
+    }
+
+    /// The segments that are needed, and not `there`.
+    pub(crate) fn missing(&self, there: &BTreeSet<u64>) -> Vec<u64> {
+        let ends = self.segments.last().zip(there.last());
+        let later = ends
+            .into_iter()
+            .flat_map(|(listed, last)| listed + 1..*last);
+        let needed = self.segments.iter().copied().chain(later);
+        needed.filter(|it| !there.contains(it)).collect()
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut to = [&MAGIC[..], &self.oldest.encode(), &self.run].concat();
+        let count = u32::try_from(self.segments.len()).unwrap_or(u32::MAX);
+        to.push(u8::from(self.is_index_moved));
+        to.extend(count.to_le_bytes());
+        to.extend(self.segments.iter().flat_map(|it| it.to_le_bytes()));
+        to.extend(crc32c::crc32c(&to).to_le_bytes());
+        to
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut from = FieldReader(bytes.strip_prefix(&MAGIC)?);
+        let read = Self {
+            oldest: Stamp::decode(&mut from)?,
+            run: from.array()?,
+            is_index_moved: from.array()? != [0],
+            segments: (0..from.u32()?)
+                .map(|_| from.u64())
+                .collect::<Option<_>>()?,
+        };
+        bytes.starts_with(&read.encode()).then_some(read)
+    }
+}
+
+impl Store {
+    /// Records the last checkpoint and the segments that are needed now, if the disk has an inventory.
+    pub(crate) fn update_inventory(&self) -> Result<(), EngineError> {
+        let mut inventory = self.inventory.lock();
+        let Some(inventory) = &mut *inventory else {
+            return Ok(());
+        };
+        let state = self.state.read();
+        (inventory.oldest, inventory.run) = (state.stored_stamp, state.stamp.run);
+        let (all, newest) = (state.segments.iter(), state.segments.keys().next_back());
+        let needed = all.filter(|(number, it)| it.live_bytes > 0 || Some(*number) == newest);
+        inventory.segments = needed.map(|(number, _)| *number).collect();
+        drop(state);
+        inventory.write(&*self.disk)
+    }
+}

@@ -1,0 +1,222 @@
+//! The usage of each bucket, for quotas, and the live bytes of each partition, so that placement knows what a move brings.
+//!
+//! The sums change with the index, and each checkpoint stores them. After a release without them has written a checkpoint, the
+//! disk scans its index, a piece at a time. Changes count once the scan has passed their keys.
+
+use super::index::lists::{ListKind, ScanPosition};
+use super::index::rows::RowTable;
+use super::index::sums::{StoredSums, SumKey};
+use super::segment::location::Location;
+use super::store::Store;
+use super::usage::UsageDelta;
+use super::{Engine, EngineError};
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::{BucketId, ChunkId};
+use ringfort_wire::message::Usage;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// Entries counted in one piece.
+const COUNTED_AT_ONCE: usize = 250;
+
+/// The sums of a disk. By default, those of an empty one.
+#[derive(Debug, Default)]
+pub(crate) struct Sums {
+    /// Without those that are zero.
+    totals: BTreeMap<SumKey, UsageDelta>,
+    /// Those that the next checkpoint must write.
+    pub(crate) changed: BTreeSet<SumKey>,
+    pub(crate) reached: ScanPosition,
+}
+
+impl Sums {
+    /// Unless the stored sums `are_current`, the count starts over, and the next checkpoint replaces them.
+    pub(crate) fn load(stored: StoredSums, are_current: bool) -> Self {
+        let mut sums = Self::default();
+        if are_current {
+            (sums.totals, sums.reached) = (stored.totals.into_iter().collect(), stored.reached);
+        } else {
+            sums.changed = stored.totals.into_iter().map(|(key, _)| key).collect();
+            sums.reached = Some((ListKind::Object, Vec::new()));
+        }
+        sums
+    }
+
+    pub(crate) fn to_store(&self, keys: &BTreeSet<SumKey>) -> StoredSums {
+        let total = |key: &SumKey| (*key, self.totals.get(key).copied().unwrap_or_default());
+        StoredSums {
+            totals: keys.iter().map(total).collect(),
+            reached: self.reached.clone(),
+        }
+    }
+
+    fn add(&mut self, key: SumKey, change: UsageDelta) {
+        if change == UsageDelta::default() {
+            return;
+        }
+        self.changed.insert(key);
+        let total = self.totals.entry(key).or_default();
+        *total += change;
+        if *total == UsageDelta::default() {
+            self.totals.remove(&key);
+        }
+    }
+
+    /// Adds a row's usage, or a change in it. `key` is the row's index key.
+    pub(crate) fn add_usage(&mut self, key: &[u8], partition: PartitionId, change: UsageDelta) {
+        if let Some(bucket) = key.first_chunk() {
+            self.add((Some(BucketId(*bucket)), partition), change);
+        }
+    }
+
+    /// Replaces the record of a row or chunk, unless the scan has yet to reach it.
+    pub(crate) fn replace_record(
+        &mut self,
+        (kind, key): (ListKind, &[u8]),
+        old: Option<(PartitionId, Location)>,
+        new: Option<(PartitionId, Location)>,
+    ) {
+        if !is_counted(&self.reached, kind, key) {
+            return;
+        }
+        if let Some((partition, location)) = old {
+            self.add((None, partition), -size_of_record(location));
+        }
+        if let Some((partition, location)) = new {
+            self.add((None, partition), size_of_record(location));
+        }
+    }
+
+    fn of(&self, bucket: Option<BucketId>) -> impl Iterator<Item = (PartitionId, Usage)> {
+        let all = (bucket, PartitionId(0))..=(bucket, PartitionId(u32::MAX));
+        self.totals.range(all).map(|((_, partition), sum)| {
+            let usage = Usage {
+                objects: u64::try_from(sum.objects).unwrap_or(0),
+                bytes: u64::try_from(sum.bytes).unwrap_or(0),
+            };
+            (*partition, usage)
+        })
+    }
+}
+
+fn size_of_record(location: Location) -> UsageDelta {
+    UsageDelta::part(Some(location.record_len()))
+}
+
+/// Whether the scan has passed an entry.
+pub(crate) fn is_counted(reached: &ScanPosition, kind: ListKind, key: &[u8]) -> bool {
+    let reached = reached.as_ref();
+    reached.is_none_or(|(of, last)| (kind, key) <= (*of, &last[..]))
+}
+
+impl Store {
+    /// Counts the next piece of the index. Returns whether there is more to count.
+    pub(crate) fn count_on(&self, limit: usize) -> Result<bool, EngineError> {
+        // Writes wait for the second reading, which the first has brought into memory.
+        self.next_piece(limit)?;
+        let _applying = self.apply_gate.lock();
+        let piece = self.next_piece(limit)?;
+        let sums = &mut self.state.write().sums;
+        for (key, sum) in piece.totals {
+            sums.add(key, sum);
+        }
+        sums.reached = piece.reached;
+        Ok(sums.reached.is_some())
+    }
+
+    fn next_piece(&self, limit: usize) -> Result<Sums, EngineError> {
+        let (mut piece, reached) = (Sums::default(), self.state.read().sums.reached.clone());
+        let (table, after, next) = match reached {
+            None => return Ok(piece),
+            Some((ListKind::Object, after)) => (RowTable::Objects, after, ListKind::Part),
+            Some((ListKind::Part, after)) => (RowTable::Parts, after, ListKind::Chunk),
+            Some((ListKind::Chunk, after)) => {
+                for (id, chunk) in self.chunks(after.try_into().ok().map(ChunkId), limit)? {
+                    piece.add((None, chunk.partition), size_of_record(chunk.location));
+                    piece.reached = Some((ListKind::Chunk, id.0.to_vec()));
+                }
+                return Ok(piece);
+            }
+        };
+        piece.reached = Some((next, Vec::new()));
+        for (key, row) in self.rows(table, Bound::Excluded(after), Bound::Unbounded, limit)? {
+            piece.add((None, row.partition), size_of_record(row.location));
+            piece.add_usage(&key, row.partition, self.usage_of(table, &key, &row)?);
+            piece.reached = Some((table.into(), key));
+        }
+        Ok(piece)
+    }
+}
+
+impl Engine {
+    /// Counts what the stored sums lack, and stores them. Cancel safe.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back. Otherwise as [`Engine::checkpoint`].
+    pub async fn count_sums(&self) -> Result<(), EngineError> {
+        if self.inner.store.state.read().sums.reached.is_none() {
+            return Ok(());
+        }
+        self.on_a_thread(|inner| inner.store.prefetch_all()).await?;
+        while self
+            .on_a_thread(|inner| inner.store.count_on(COUNTED_AT_ONCE))
+            .await?
+        {}
+        self.checkpoint().await
+    }
+
+    /// A bucket's usage per partition. `None` until all rows are counted.
+    pub fn usage(&self, bucket: BucketId) -> Option<Vec<(PartitionId, Usage)>> {
+        let sums = &self.inner.store.state.read().sums;
+        is_counted(&sums.reached, ListKind::Chunk, &[]).then(|| sums.of(Some(bucket)).collect())
+    }
+
+    /// The live bytes of every partition that has any. `None` until counting has finished.
+    #[must_use]
+    pub fn partition_sizes(&self) -> Option<Vec<(PartitionId, u64)>> {
+        let sums = &self.inner.store.state.read().sums;
+        let sizes = sums.of(None).map(|(partition, it)| (partition, it.bytes));
+        sums.reached.is_none().then(|| sizes.collect())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use crate::Mutation;
+    use crate::disk::simulated::{Random, SimulatedDisk};
+    use crate::testing::{
+        checkpoint_without_sums, chunk, create, indexed_sizes, reopen, row, write,
+    };
+    use futures_util::FutureExt;
+
+    #[test]
+    fn changes_and_restarts_during_the_count_are_counted_once() {
+        let (mut random, disk) = (Random::new(1), SimulatedDisk::new(1));
+        let mut engine = create(&disk);
+        let mut counting = 0;
+        for time in 1..40 {
+            let changes = (0..20).map(|_| {
+                let number = u32::try_from(random.below(60)).unwrap();
+                match (random.below(3), chunk(number)) {
+                    (0, Mutation::Chunk { id, .. }) => Mutation::DeleteChunk { id },
+                    (1, stored) => stored,
+                    _ => row(number, time, true),
+                }
+            });
+            write(&engine, changes.collect::<Vec<_>>());
+            match time {
+                5 => checkpoint_without_sums(&engine),
+                _ => engine.checkpoint().now_or_never().unwrap().unwrap(),
+            }
+            if time % 2 == 1 {
+                engine = reopen(engine, &disk);
+            }
+            let has_more = engine.inner.store.count_on(7).unwrap();
+            let wanted = (!has_more).then(|| indexed_sizes(&engine));
+            assert_eq!(engine.partition_sizes(), wanted, "{time}");
+            counting += u32::from(has_more);
+        }
+        assert!((5..30).contains(&counting), "{counting}");
+    }
+}
