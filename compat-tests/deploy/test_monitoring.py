@@ -115,9 +115,9 @@ def test_rate_limits_are_no_failures(tmp_path):
 
 
 def test_early_warnings(tmp_path):
-    free, total = (f'ringfort_disk_{name}_bytes{{job="ringfort", disk="d"}}' for name in ("free", "total"))
-    assert fires_by_rates("RingfortDiskAlmostFull", {free: 1, total: 10}, tmp_path)
-    assert not fires_by_rates("RingfortDiskAlmostFull", {free: 2, total: 10}, tmp_path)
+    free, garbage, total = (f'ringfort_disk_{name}_bytes{{job="ringfort", disk="d"}}' for name in ("free", "garbage", "total"))
+    assert fires_by_rates("RingfortDiskAlmostFull", {free: 1, garbage: 0, total: 10}, tmp_path)
+    assert not fires_by_rates("RingfortDiskAlmostFull", {free: 1, garbage: 1, total: 10}, tmp_path)
     assert fires_by_rates("RingfortFragmentsLost", {'ringfort_rebuild_unrecoverable_total{job="ringfort"}': 1}, tmp_path)
     assert fires_by_rates("RingfortNotMonitored", {'up{job="other"}': 1}, tmp_path)
     assert not fires_by_rates("RingfortNotMonitored", {'up{job="ringfort"}': 1}, tmp_path)

@@ -77,7 +77,7 @@ groups:
           description: A write or fsync has failed, or the index is damaged. The log of the node has the reason.
 
       - alert: RingfortDiskAlmostFull
-        expr: ringfort_disk_free_bytes{job="ringfort"} / ringfort_disk_total_bytes{job="ringfort"} < 0.15
+        expr: (ringfort_disk_free_bytes{job="ringfort"} + ringfort_disk_garbage_bytes{job="ringfort"}) / ringfort_disk_total_bytes{job="ringfort"} < 0.15
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -96,13 +96,7 @@ async fn free_bytes(state: &AdminState) -> Option<u64> {
         .iter()
         .flat_map(|node| &node.disks)
         .filter(|disk| disk.weight_bytes > 0);
-    let room = |disk: &DiskState| {
-        Some(
-            disk.free_bytes
-                .saturating_sub(disk.health.as_ref()?.reserve_bytes),
-        )
-    };
-    let raw_bytes: u64 = disks.map(room).sum::<Option<_>>()?;
+    let raw_bytes: u64 = disks.map(DiskState::room_bytes).sum::<Option<_>>()?;
     let (useful, stored) = match layout.home_for(None) {
         ChunkHome::Pool(id) => layout
             .pool(id)

@@ -179,10 +179,7 @@ impl ClusterStatus {
         };
         let room_of = |entry: &DiskEntry| {
             let (_, disk) = find(entry)?;
-            Some(
-                disk.free_bytes
-                    .saturating_sub(disk.health.as_ref()?.reserve_bytes),
-            )
+            disk.room_bytes()
         };
         let mut capacity = CapacityState::measured(layout, state_of, room_of);
         // A full disk refuses writes, and at last also the repairs that reads make. So no quorum can rely on it.

@@ -26,6 +26,14 @@ macro_rules! with_storage_settings {
             /// Free space to keep on each disk, in MiB [default: an eighth of the disk, from 64 to 1024]
             #[arg(long, env = "RINGFORT_DISK_RESERVE_MIB")]
             disk_reserve_mib: u64,
+            /// A folder on an SSD for the indexes of all disks; give it at every start [default: each on its own disk]
+            #[arg(long, env = "RINGFORT_INDEX_DIR")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            index_dir: std::path::PathBuf,
+            /// Memory for each disk's index, beside the system's page cache, in MiB [default: 8]
+            #[arg(long, env = "RINGFORT_INDEX_CACHE_MIB")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            index_cache_mib: u16,
             /// The largest allowed difference between clocks, in milliseconds [default: 500]
             #[arg(long, env = "RINGFORT_MAX_CLOCK_SKEW_MS")]
             max_clock_skew_ms: u64,
@@ -86,7 +94,7 @@ macro_rules! with_storage_settings {
 
         impl From<&$name> for $crate::settings::storage::StorageSettings {
             fn from(all: &$name) -> Self {
-                Self { $($field: all.$field,)* }
+                Self { $($field: Clone::clone(&all.$field),)* }
             }
         }
     };
@@ -95,13 +103,19 @@ pub(crate) use with_storage_settings;
 
 with_storage_settings! {
     /// Only the storage settings; `None`: the default.
-    #[derive(Args, Clone, Copy, Debug, Default)]
+    #[derive(Args, Clone, Debug, Default, serde::Serialize)]
     struct StorageSettings {}
 }
 
 impl StorageSettings {
     /// Validates the settings before anything is opened.
     pub(crate) fn check(&self) -> Result<(), Failure> {
+        if let Some(folder) = self.index_dir.as_ref().filter(|it| !it.is_dir()) {
+            return Err(Failure::usage(format!(
+                "--index-dir {} is not a folder: mount its file system, or create it",
+                folder.display()
+            )));
+        }
         self.conductor()?;
         self.join()?;
         self.sweep()?;
@@ -122,12 +136,16 @@ impl StorageSettings {
             Some(mib) => engine.reserve_bytes = mib.saturating_mul(1 << 20),
             None => engine.fits_reserve = true,
         }
+        if let Some(mib) = self.index_cache_mib {
+            engine.index_cache_bytes = usize::from(mib).saturating_mul(1 << 20);
+        }
         Ok(NodeConfig {
             id,
             name,
             cluster,
             disks,
             awaited: Vec::new(),
+            index_dir: self.index_dir.clone(),
             max_clock_skew_ms: self.max_clock_skew_ms.unwrap_or(500),
             engine,
             sweep: self.sweep()?,
@@ -279,6 +297,8 @@ mod tests {
 
     const ALL: &str = "
         disk-reserve-mib = 3
+        index-dir = '/ssd'
+        index-cache-mib = 5
         max-clock-skew-ms = 250
         sweep-interval = '2s'
         scrub-interval = '61s'
@@ -312,6 +332,8 @@ mod tests {
             let node = settings.node(id, String::new(), cluster, Vec::new());
             let node = node.unwrap();
             assert_eq!(node.engine.reserve_bytes, 3 << 20);
+            assert_eq!(node.index_dir, Some("/ssd".into()));
+            assert_eq!(node.engine.index_cache_bytes, 5 << 20);
             assert_eq!(node.max_clock_skew_ms, 250);
             assert_eq!(node.join.repair_bytes_per_s, 2 << 20);
             assert_eq!(node.join.balance_bytes_per_s, 1 << 20);
@@ -353,6 +375,7 @@ mod tests {
         for wrong in [
             "down-after = '1s'",
             "out-after = '0s'",
+            "index-dir = '/no/such/folder'",
             "back-after = '0s'",
             "slow-after = '4s'",
             "moves-at-once = 0",

@@ -5,6 +5,7 @@
 
 use super::index::digest::Digest;
 use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
+use super::index::prefetch::SMALL_INDEX_BYTES;
 use super::index::sums::StoredSums;
 use super::index::table::Memtable;
 use super::index::{IndexBatch, IndexError, TRIES};
@@ -15,7 +16,7 @@ use super::types::EngineError;
 use parking_lot::{Condvar, Mutex};
 use ringfort_ring::id::PartitionId;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -27,6 +28,8 @@ const OVERRUN: usize = 4;
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// The leases of background jobs alone change fewer entries than this.
 const FEW_CHANGES: usize = 32;
+/// So many changes are due if each would cost a seek in a replay.
+const SEEKING_CHANGES_MAX: usize = 10_000;
 /// A disk that fills up writes checkpoints sooner, while they have room, but at most one for so many bytes of log.
 const LOG_BYTES_MIN: u64 = 64 << 20;
 
@@ -73,10 +76,17 @@ pub struct Checkpointer {
     finished: Condvar,
     running: Mutex<()>,
     bytes_since: AtomicU64,
+    does_replay_seek: AtomicBool,
     /// Consecutive checkpoints that failed for a reason other than a full disk.
     failed: AtomicU32,
     /// The log position that the index file covers.
     reached: Mutex<Position>,
+}
+
+/// Whether the index is on a spinning disk, and too large to be read whole.
+fn does_replay_seek(store: &Store) -> bool {
+    let is_large = |(len, _)| len > SMALL_INDEX_BYTES;
+    store.index.place().folder.is_rotational() && store.index.file_facts().is_ok_and(is_large)
 }
 
 impl Checkpointer {
@@ -84,6 +94,7 @@ impl Checkpointer {
         let reached = store.state.read().applied;
         Self {
             reached: Mutex::new(reached),
+            does_replay_seek: does_replay_seek(&store).into(),
             store,
             orders: Mutex::default(),
             wake: Condvar::new(),
@@ -99,7 +110,9 @@ impl Checkpointer {
         let since = self.bytes_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
         let most = self.store.options.checkpoint_bytes;
-        if since >= most.min(free.max(LOG_BYTES_MIN)) || self.holds_tables(1) {
+        let is_long = self.does_replay_seek.load(Ordering::Relaxed)
+            && self.store.state.read().active.len() >= SEEKING_CHANGES_MAX;
+        if since >= most.min(free.max(LOG_BYTES_MIN)) || is_long || self.holds_tables(1) {
             self.orders.lock().is_due = true;
             self.wake.notify_one();
         }
@@ -236,6 +249,8 @@ impl Checkpointer {
             Err(error) => return Err(store.doubt(error)),
         }
         self.failed.store(0, Ordering::Relaxed);
+        self.does_replay_seek
+            .store(does_replay_seek(store), Ordering::Relaxed);
         store.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

@@ -7,7 +7,7 @@
 //! It is written at each start, and before a segment is deleted. Its two copies are overwritten in turn, which needs no free space.
 //! Nothing relies on a change before both have it, so either copy will do.
 
-use crate::disk::{Disk, PAGE_BYTES};
+use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
 use crate::recovery::io_failure;
 use crate::segment::record_format::FieldReader;
@@ -79,8 +79,10 @@ impl Inventory {
             file.write_all_at(0, &[IoSlice::new(&bytes)])?;
             file.sync()
         };
-        let written = names.into_iter().try_for_each(write_copy);
-        written.map_err(io_failure("write the inventory"))
+        match names.into_iter().try_for_each(write_copy) {
+            Err(error) if is_full(&error) => Err(EngineError::Full),
+            written => written.map_err(io_failure("write the inventory")),
+        }
     }
 
     /// The segments that are needed, and not `there`.

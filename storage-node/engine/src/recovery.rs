@@ -24,7 +24,7 @@ use super::checkpoint::Checkpointer;
 use super::index::digest::{Digest, Digests};
 use super::index::facts::{CheckpointFacts, SegmentEntry, Stamp};
 use super::index::place::IndexPlace;
-use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex, remove_if_present};
+use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
 use super::index::table::Memtable;
 use super::index::{Index, IndexError};
 use super::queue::WriteQueue;
@@ -41,6 +41,7 @@ use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::inventory::{Inventory, mismatch};
+use crate::pin::remove_if_there;
 use crate::store::prefetch::PrefetchingScanner;
 use crate::sums::Sums;
 use parking_lot::{Mutex, RwLock};
@@ -172,7 +173,7 @@ impl Recovery {
         let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
         let mut inventory = Inventory::read(&**disk)?;
         let (place, has_index) = IndexPlace::find(disk, options, inventory.as_ref())?;
-        remove_if_present(&*place.folder, RENEWED_NAME)
+        remove_if_there(&*place.folder, RENEWED_NAME)
             .map_err(io_failure("remove an unfinished index"))?;
         if rebuild.is_some() && has_index {
             missing::check_inventory(inventory.as_ref(), &numbers)?;

@@ -3,6 +3,7 @@
 mod arrival;
 mod compaction;
 mod disks;
+mod index_upkeep;
 mod jobs;
 mod late_writes;
 mod monitor;
@@ -52,6 +53,8 @@ pub struct NodeConfig {
     pub disks: Vec<PathBuf>,
     /// Those of them that may not be mounted. Nothing is written there until a disk of the layout appears.
     pub awaited: Vec<PathBuf>,
+    /// A folder on a faster device, in which each disk gets one for its index.
+    pub index_dir: Option<PathBuf>,
     /// How far ahead of this node's clock a ballot may be, in milliseconds (default 500).
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
@@ -88,6 +91,9 @@ pub enum NodeStartError {
         /// What is wrong with it.
         message: String,
     },
+    /// A disk is intact, but the folder of its index cannot be used.
+    #[error("{0}")]
+    IndexAway(String),
     /// A folder belongs to another cluster.
     #[error(
         "disk {folder} belongs to cluster {found}, not to {wanted}: give this node its own folder"

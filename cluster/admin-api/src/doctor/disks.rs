@@ -145,6 +145,9 @@ fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState)
     }
     Some(match disk.fault.filter(|_| disk.standing != "out")? {
         DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,
+        DiskFault::IndexAway => format!(
+            "Keep the disk: its objects are intact. Make the --index-dir of {node} usable again."
+        ),
         DiskFault::Opening => {
             format!("Wait, and do not restart {node}: its log shows the progress.")
         }
@@ -231,7 +234,10 @@ fn can_be_relieved(status: &ClusterStatus, disk: &DiskState) -> bool {
 
 fn is_nearly_full(disk: &DiskState) -> bool {
     let free = disk.free_bytes;
-    let is_small_part = free.saturating_mul(100) < disk.total_bytes.saturating_mul(NEARLY_PERCENT);
+    // Compaction leaves garbage until its space is needed.
+    let unused = free.saturating_add(disk.garbage_bytes);
+    let is_small_part =
+        unused.saturating_mul(100) < disk.total_bytes.saturating_mul(NEARLY_PERCENT);
     let health = disk.health.as_ref();
     health
         .is_some_and(|it| it.is_full || is_small_part || free < it.reserve_bytes.saturating_mul(2))

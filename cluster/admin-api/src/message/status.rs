@@ -277,6 +277,22 @@ pub struct DiskState {
 }
 
 impl DiskState {
+    /// What clients can still store on it, with the garbage that compaction frees when the space is needed.
+    #[must_use]
+    pub fn room_bytes(&self) -> Option<u64> {
+        let health = self.health.as_ref()?;
+        let garbage = if health.is_full {
+            0
+        } else {
+            self.garbage_bytes / 4 * 3
+        };
+        Some(
+            self.free_bytes
+                .saturating_add(garbage)
+                .saturating_sub(health.reserve_bytes),
+        )
+    }
+
     /// The first digits of its id, which commands accept.
     #[must_use]
     pub fn short_id(&self) -> &str {

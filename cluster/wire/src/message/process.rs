@@ -116,6 +116,8 @@ pub enum DiskFault {
     Superseded = 6,
     /// The layout gives it to another node.
     Misplaced = 7,
+    /// The folder of its index is missing or unusable.
+    IndexAway = 8,
     /// `cluster restore` has marked it, and no recovery has accepted it yet.
     Restored = 9,
     /// It is merging the restored copies.

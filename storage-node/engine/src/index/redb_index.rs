@@ -9,6 +9,7 @@ use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
 use super::{Index, IndexBatch, IndexError, Snapshot};
 use crate::disk::Disk;
+use crate::pin::remove_if_there;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use ringfort_types::id::ChunkId;
 use std::io;
@@ -90,10 +91,10 @@ impl RedbIndex {
 
     fn begin_renewal(&self) -> Result<IndexRewrite, IndexError> {
         let target = self.target.read().clone();
-        remove_if_present(&*target.folder, RENEWED_NAME)
+        remove_if_there(&*target.folder, RENEWED_NAME)
             .map_err(failed("remove an unfinished copy"))?;
         if target.is_moved && !self.place().is_moved {
-            remove_if_present(&*target.folder, INDEX_NAME).map_err(failed("remove an old file"))?;
+            remove_if_there(&*target.folder, INDEX_NAME).map_err(failed("remove an old file"))?;
         }
         let handle = self.handle.read().clone();
         let len = handle.map_or(Ok(0), |handle| handle.file_len());
@@ -114,7 +115,7 @@ impl RedbIndex {
         if let Some(renewal) = renewal.take() {
             renewal.abandon();
             // Any leftover is removed by the next renewal or the next start.
-            drop(remove_if_present(&*self.target.read().folder, RENEWED_NAME));
+            drop(remove_if_there(&*self.target.read().folder, RENEWED_NAME));
         }
     }
 
@@ -154,13 +155,6 @@ fn create_if_missing(folder: &dyn Disk) -> io::Result<()> {
             folder.sync_directory()
         }
         opened => opened.map(drop),
-    }
-}
-
-pub(crate) fn remove_if_present(folder: &dyn Disk, name: &str) -> io::Result<()> {
-    match folder.remove(name) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
     }
 }
 

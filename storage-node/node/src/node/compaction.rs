@@ -11,11 +11,11 @@ pub(super) async fn compact(disk: &DiskReplica, limiter: &RateLimiter) {
     let unpaced = RateLimiter::default();
     loop {
         let (engine, stats) = (disk.engine(), disk.engine().stats());
-        let limiter = match is_behind(
-            stats.garbage_bytes,
-            stats.free_bytes,
-            engine.reserve_bytes(),
-        ) {
+        // As for the choice of segments, the room to grow ends at twice the reserve.
+        let room = stats
+            .free_bytes
+            .saturating_sub(engine.reserve_bytes().saturating_mul(2));
+        let limiter = match is_behind(stats.live_bytes + stats.garbage_bytes, room) {
             true => &unpaced,
             false => limiter,
         };
@@ -29,22 +29,27 @@ pub(super) async fn compact(disk: &DiskReplica, limiter: &RateLimiter) {
             // On a full disk, deletes wait for compaction.
             Ok(_) if disk.is_full() => 100,
             idle => {
+                let has_failed = idle.is_err();
                 if let Err(error) = idle {
                     tracing::warn!(%error, disk = %disk.id(), "compaction failed; trying again");
                     report::error(error);
                 }
                 report::pass_finished();
-                5_000
+                // Garbage that waits until room is needed must then go at once.
+                if stats.garbage_bytes > room && !has_failed {
+                    500
+                } else {
+                    5_000
+                }
             }
         };
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
 }
 
-/// Whether a disk has more garbage than room to grow. That room ends at twice the reserve, as for the choice of segments, which
-/// leaves less garbage than this once compaction has caught up.
-fn is_behind(garbage_bytes: u64, free_bytes: u64, reserve_bytes: u64) -> bool {
-    garbage_bytes >= free_bytes.saturating_sub(reserve_bytes.saturating_mul(2))
+/// Whether the log can grow by at most 1 %. Compaction begins at 2 % or sooner.
+fn is_behind(log_bytes: u64, room_bytes: u64) -> bool {
+    room_bytes <= log_bytes / 100
 }
 
 #[cfg(test)]
@@ -53,8 +58,8 @@ mod tests {
 
     #[test]
     fn compaction_stops_yielding_well_before_the_reserve() {
-        assert!(!is_behind(29, 32, 1));
-        assert!(is_behind(30, 32, 1));
-        assert!(is_behind(0, 2, 1));
+        assert!(!is_behind(1_000, 11));
+        assert!(is_behind(1_000, 10));
+        assert!(is_behind(0, 0));
     }
 }

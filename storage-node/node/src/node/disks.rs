@@ -4,10 +4,11 @@
 //! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
-use crate::folders::{Held, forget_new_disk, look_into};
+use crate::folders::{Held, forget_new_disk, look_into, says_new};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
 use parking_lot::Mutex;
+use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
 use ringfort_engine::{Engine, EngineError, RecoveryReport};
@@ -81,6 +82,7 @@ impl Slot {
         let fault = match (&hang, self.failure(), self.id.get()) {
             (Some(_), ..) => DiskFault::Unresponsive,
             (_, None, _) => DiskFault::Opening,
+            (_, Some(NodeStartError::IndexAway(_)), _) => DiskFault::IndexAway,
             (_, Some(NodeStartError::Folder { .. }), None) => DiskFault::NotMounted,
             _ => DiskFault::Failed,
         };
@@ -345,6 +347,34 @@ impl Opener {
         Err(in_folder(&slot.folder, why))
     }
 
+    /// Opens a disk's folder in `--index-dir`. A rebuild may take days, so only an operator can say that an index is lost.
+    fn index_folder(
+        &self,
+        slot: &Slot,
+        id: DiskId,
+        is_moved: bool,
+    ) -> Result<Option<Arc<dyn Disk>>, NodeStartError> {
+        let Some(parent) = &self.config.index_dir else {
+            return Ok(None);
+        };
+        let folder = parent.join(id.to_string());
+        let opened = slot.watchdog.watch(IoKind::Other, || {
+            if is_moved && !folder.is_dir() && !says_new(parent) {
+                return Err(format!(
+                    "it is missing: mount its file system. If that device was replaced, create an empty file {}/{NEW_DISK}, \
+                     and the index is rebuilt. No object is lost",
+                    parent.display()
+                ));
+            }
+            (self.open)(&folder).map_err(|error| error.to_string())
+        });
+        let away = |why| format!("cannot use the index folder {}: {why}", folder.display());
+        opened
+            .map(Some)
+            .map_err(away)
+            .map_err(NodeStartError::IndexAway)
+    }
+
     fn open(&self, slot: &Slot) -> Result<DiskReplica, NodeStartError> {
         let (folder, config) = (&slot.folder, &self.config);
         let name = folder.display().to_string();
@@ -366,7 +396,9 @@ impl Opener {
         let total_bytes = disk
             .total_bytes()
             .map_err(|error| in_folder(folder, error))?;
-        let options = config.engine.clone().fitted_to(total_bytes);
+        let mut options = config.engine.clone().fitted_to(total_bytes);
+        let boot = BootId(self.environment.random_id());
+        options.boot = boot.0;
         let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
                 // An earlier attempt may have set it.
@@ -374,17 +406,19 @@ impl Opener {
                 if cluster != config.cluster {
                     return Err(other_cluster(cluster));
                 }
+                let is_moved = Engine::is_index_moved(disk.as_ref()).map_err(fail)?;
+                options.index_folder = self.index_folder(slot, id, is_moved)?;
             }
             Engine::open_watched(disk, &slot.watchdog, &options, None).map_err(fail)?
         } else if !may_create {
             return Err(in_folder(folder, "it holds no disk"));
         } else {
             let id = DiskId(self.environment.random_id());
+            options.index_folder = self.index_folder(slot, id, false)?;
             let engine = Engine::create(disk, id, config.cluster, options).map_err(fail)?;
             (engine, RecoveryReport::default())
         };
         // Done last, so that nothing is written to a folder that another process is using.
-        let boot = BootId(self.environment.random_id());
         let start = slot
             .watchdog
             .watch(IoKind::Other, || Start::note(folder, boot));

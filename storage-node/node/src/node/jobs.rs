@@ -5,6 +5,7 @@
 
 use super::Node;
 use super::compaction::compact;
+use super::index_upkeep::keep_index;
 use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
@@ -123,6 +124,7 @@ impl Node {
         scrubber: &Scrubber<'_>,
     ) {
         let taken = Notify::new();
+        let has_index_dir = self.inner.config.index_dir.is_some();
         let coordinator = &joiner.coordinator;
         let compaction = RateLimiter::default().yielding_to(
             coordinator.clients(),
@@ -139,7 +141,11 @@ impl Node {
             jobs.supervise("scrub", || scrubber.run(disk)),
             jobs.supervise("rebuild-fragments", || self.rebuild(disk, joiner)),
             jobs.supervise("compact", || compact(disk, &compaction)),
-            jobs.supervise("build-index", || build_index_lists(disk)),
+            jobs.supervise("build-index", || keep_index(
+                disk,
+                self.inner.layout.clone(),
+                has_index_dir
+            )),
             jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),
         );
     }
@@ -451,40 +457,6 @@ async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
         report::progress(disk.deletions().len() as u64, None, "chunks waiting");
         report::pass_finished();
         pulse.wait(Duration::from_millis(500)).await;
-    }
-}
-
-/// Builds the lists of a disk's index, if the index was written by an earlier release or was copied. Also finishes counting the
-/// sizes of its partitions, once a request has begun that.
-async fn build_index_lists(disk: &DiskReplica) {
-    /// The pause between two pieces, so that checkpoints get their turn. `LOOK` is the pause before the next check.
-    const PAUSE: Duration = Duration::from_millis(100);
-    const LOOK: Duration = Duration::from_secs(60);
-    let mut pieces = 0;
-    loop {
-        if disk.engine().are_sizes_counted() == Some(false)
-            && let Err(error) = crate::service::count_sizes(disk.engine()).await
-        {
-            tracing::warn!(%error, disk = %disk.id(), "cannot count the sizes of partitions");
-            report::error(error);
-        }
-        let pause = match disk.engine().list_once().await {
-            Ok(true) => {
-                pieces += 1;
-                report::progress(pieces, None, "pieces built");
-                PAUSE
-            }
-            Ok(false) => LOOK,
-            Err(error) => {
-                tracing::warn!(%error, disk = %disk.id(), "cannot rebuild the index's lists; trying again");
-                report::error(error);
-                LOOK
-            }
-        };
-        if pause == LOOK {
-            report::pass_finished();
-        }
-        tokio::time::sleep(pause).await;
     }
 }
 

@@ -189,6 +189,7 @@ impl Rig {
                 .map(|name| self.folder.path().join(name))
                 .to_vec(),
             awaited: Vec::new(),
+            index_dir: None,
             max_clock_skew_ms: 500,
             engine: EngineOptions {
                 segment_bytes: 1 << 20,

@@ -48,6 +48,7 @@ impl Cluster {
                 cluster: CLUSTER,
                 disks: vec![folder.path().join(format!("d{index}"))],
                 awaited: Vec::new(),
+                index_dir: None,
                 max_clock_skew_ms: 500,
                 engine: EngineOptions {
                     reserve_bytes: 0,

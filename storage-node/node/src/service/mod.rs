@@ -10,7 +10,6 @@ mod sizes;
 mod usage;
 
 pub(crate) use jobs::GatewayReports;
-pub(crate) use sizes::count_sizes;
 
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
@@ -238,10 +237,8 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         }
         Request::StartRepair(_) => plain(Response::StartRepair(health::start_repair(node))),
         Request::RepairStatus(_) => plain(Response::RepairStatus(health::repair_status(node))),
-        Request::Usage(request) => plain(Response::Usage(usage::usage(node, &request).await?)),
-        Request::PartitionSizes(_) => {
-            plain(Response::PartitionSizes(sizes::partition_sizes(node).await))
-        }
+        Request::Usage(request) => plain(Response::Usage(usage::usage(node, &request)?)),
+        Request::PartitionSizes(_) => plain(Response::PartitionSizes(sizes::partition_sizes(node))),
         Request::Pin(request) => plain(Response::Pin(backup_pin::answer(node, request).await)),
         Request::Backlog(_) => plain(Response::Backlog(node.backlog())),
         Request::Ping(_) => plain(Response::Ping(ping(node))),

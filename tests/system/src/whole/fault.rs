@@ -90,6 +90,8 @@ pub enum Fault {
     AllMoved,
     /// A node loses its system disk, and joins again with its data disk.
     Reinstalled,
+    /// A node may get an `--index-dir`. Then its index is lost, goes back in time, or is exchanged for another disk's.
+    WrongIndex,
 }
 
 /// The features that use another store.
@@ -140,6 +142,7 @@ impl Fault {
         Self::Moved,
         Self::AllMoved,
         Self::Reinstalled,
+        Self::WrongIndex,
     ];
 
     /// Those that only seeds with features draw, each with the features of which it needs one, and its chance in permille.
@@ -168,11 +171,12 @@ impl Fault {
     ];
 
     /// Those that strain the engine. Each is drawn by itself.
-    pub(super) const OF_THE_ENGINE: [Self; 4] = [
+    pub(super) const OF_THE_ENGINE: [Self; 5] = [
         Self::FullAndSlow,
         Self::FailedCheckpoint,
         Self::TornRebuild,
         Self::HungDisk,
+        Self::WrongIndex,
     ];
 
     /// The fault of that name.

@@ -7,6 +7,7 @@ use super::cluster::Cluster;
 use super::damage::{Damage, Written};
 use super::exemption::Exemption;
 use super::fault::Fault;
+use super::index_folder::IndexCopy;
 use super::mutation::Mutation;
 use super::network::{Weather, short};
 use super::promise::Promise;
@@ -43,6 +44,8 @@ enum End {
     Torn(usize),
     /// A machine's node is started, and its power goes after a few operations of its disk.
     TornStart(usize),
+    /// A machine loses power, and starts with this index.
+    Index(usize, IndexCopy),
     Gateway(usize),
     Disk(usize),
     Clocks(Vec<usize>),
@@ -264,6 +267,21 @@ impl<'a> Faults<'a> {
                 let mut there = self.cluster.machines[machine].lock();
                 there.fail_index_write(is_copied, wait);
             }
+            Fault::WrongIndex => {
+                let machines = &self.cluster.machines;
+                let copy_of = |at: usize| IndexCopy::of(&machines[at].lock().disk.platter);
+                let index = match self.random.below(4) {
+                    0 => IndexCopy::default(),
+                    1 => copy_of((machine + 1) % machines.len()),
+                    _ => copy_of(machine),
+                };
+                if !machines[machine].lock().has_index_dir && self.random.chance(700) {
+                    machines[machine].lock().has_index_dir = true;
+                    self.crash(machine, false);
+                    self.later(20, End::Start(machine));
+                }
+                self.later(long_ms, End::Index(machine, index));
+            }
             Fault::TornRebuild => {
                 self.cluster.machines[machine].lock().doubt_index();
                 self.crash(machine, false);
@@ -454,6 +472,12 @@ impl<'a> Faults<'a> {
                         self.damage_small_file(machine);
                     }
                 }
+                self.start(machine)?;
+            }
+            End::Index(machine, index) => {
+                self.crash(machine, true);
+                // If the disk is full or refuses a write, the index is lost instead.
+                drop(index.put_on(&self.cluster.machines[machine].lock().disk.platter));
                 self.start(machine)?;
             }
             End::TornStart(machine) => {

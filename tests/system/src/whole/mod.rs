@@ -54,6 +54,7 @@ pub mod feed;
 pub mod gateway;
 pub mod health;
 mod incident;
+mod index_folder;
 pub mod joins;
 pub mod length;
 pub mod limits;

@@ -5,6 +5,7 @@
 
 use super::clock::SimulatedClock;
 use super::disk::{MachineDisk, drive};
+use super::index_folder::IndexFolder;
 use super::limits::Limits;
 use super::network::{Life, Network, short};
 use super::relocation::Joining;
@@ -14,11 +15,12 @@ use crate::random::{Random, mix};
 use parking_lot::Mutex;
 use ringfort_catalog::Catalog;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
-use ringfort_control::file::create_folder;
+use ringfort_control::file::{Secrecy, create_folder, write_durably};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::Recoverer;
 use ringfort_engine::EngineOptions;
-use ringfort_engine::disk::Disk as _;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_objects::Objects;
 use ringfort_objects::damage::{DamageLog, VerificationPace};
@@ -113,6 +115,8 @@ pub struct Machine {
     pub running: Option<Running>,
     /// Where it listens.
     pub address: String,
+    /// Whether it starts with `--index-dir`.
+    pub has_index_dir: bool,
     /// Its `--peer` flags.
     pub peers: Vec<String>,
     /// Its `--moved-from` flag.
@@ -210,6 +214,7 @@ impl Machine {
             running: None,
             address: address(NodeId::from_u128(u128::from(number))),
             peers: Vec::new(),
+            has_index_dir: false,
             moved_from: None,
             refusal: Arc::default(),
             joining: None,
@@ -234,12 +239,18 @@ impl Machine {
         let layouts = Arc::new(layouts);
         let mut process = Process::new(Arc::clone(&layouts));
         process.life = Life::on(self.disk.platter.clone());
+        let index_dir = world.folder.join("indexes");
+        if self.has_index_dir {
+            create_folder(&index_dir).map_err(in_words)?;
+            write_durably(&index_dir.join(NEW_DISK), &[], Secrecy::Plain).map_err(in_words)?;
+        }
         let config = NodeConfig {
             id: self.id,
             name: short(self.id),
             cluster: world.cluster,
             disks: vec![folder.join("disk")],
             awaited: Vec::new(),
+            index_dir: self.has_index_dir.then(|| index_dir.clone()),
             max_clock_skew_ms: settings::MAX_CLOCK_SKEW_MS,
             engine: world.engine.clone(),
             sweep: world.limits.sweep,
@@ -248,7 +259,10 @@ impl Machine {
             garbage: world.limits.garbage,
         };
         let own_disk = self.disk.opened(self.id.0[15], world.trace.clone());
-        let disks = Arc::new(move |_: &Path| Ok(Arc::clone(&own_disk)));
+        let disks = Arc::new(move |path: &Path| match path.starts_with(&index_dir) {
+            true => Ok(Arc::new(IndexFolder(Arc::clone(&own_disk))) as Arc<dyn Disk>),
+            false => Ok(Arc::clone(&own_disk)),
+        });
         let open = OpenNode::open_on(disks, &folder, config, environment.clone(), &layouts);
         let open = open.map_err(in_words)?;
         if self.starts == 0 && self.id == NodeId::from_u128(1) {
@@ -468,6 +482,7 @@ impl Machine {
         (copy.id, copy.starts) = (self.id, self.starts + 1_000);
         address.clone_into(&mut copy.address);
         copy.world.folder.push(address);
+        copy.has_index_dir = self.has_index_dir;
         copy.disk.platter = self.disk.platter.copy_of_synced();
         copy.disk.platter.set_capacity(Some(settings::DISK_BYTES));
         let [from, to] = [self, &copy].map(|it| folder_of(&it.world, it.id, it.starts));

@@ -121,7 +121,14 @@ fn no_remedy_replaces_a_disk_that_is_intact_or_may_be_the_last() {
         });
         findings.iter().any(|it| it.remedy.contains("new-disk"))
     };
-    for fault in [Opening, Unconfirmed, OldCopy, Superseded, Misplaced] {
+    for fault in [
+        Opening,
+        Unconfirmed,
+        OldCopy,
+        Superseded,
+        Misplaced,
+        ringfort_wire::message::DiskFault::IndexAway,
+    ] {
         assert!(!replaces(Some(fault), 0), "{fault:?}");
     }
     for fault in [None, Some(Failed), Some(Unresponsive), Some(NotMounted)] {

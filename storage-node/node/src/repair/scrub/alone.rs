@@ -68,6 +68,7 @@ async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
         cluster: ClusterId::from_u128(7),
         disks: vec![folder.path().join("disk")],
         awaited: Vec::new(),
+        index_dir: None,
         max_clock_skew_ms: 500,
         engine: EngineOptions {
             segment_bytes: 4 << 20,
