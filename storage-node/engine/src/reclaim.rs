@@ -88,14 +88,12 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
     Garbage { percent, bytes }
 }
 
-/// Whether compaction wrote all of a segment, and its garbage is only padding, which the next copy would have again. Copies take no
-/// new sequence numbers. So while nothing changes, no record is copied over and over.
-fn is_only_padded(state: &State, segment: &SegmentState) -> bool {
-    let (number, begun) = (segment.file.number, segment.file.first_sequence);
-    let next = state.segments.range(number + 1..).next();
-    let has_only_copies = next.is_some_and(|(_, next)| next.file.first_sequence == begun);
-    let is_padding = begun >= state.next_sequence || garbage_of(segment).bytes < 3 * COMMIT_ALIGN;
-    segment.live_bytes > 0 && has_only_copies && is_padding
+/// Whether a segment's garbage is only padding, which its copy in a segment of `new_bytes` would have again.
+fn is_only_padded(state: &State, segment: &SegmentState, new_bytes: u64) -> bool {
+    // Copies take no new sequence numbers. So while nothing changes, no record is copied over and over.
+    let is_fresh_copy = segment.file.first_sequence >= state.next_sequence;
+    let stays_tiny = new_bytes < 4 * HEADER_LEN && garbage_of(segment).bytes < 4 * COMMIT_ALIGN;
+    segment.live_bytes > 0 && (is_fresh_copy || stays_tiny)
 }
 
 /// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
@@ -225,6 +223,7 @@ impl Compactor {
         let room = free.saturating_sub(options.left_by_compaction());
         let state = self.store.state.read();
         let fits = |segment: &SegmentState| segment.live_bytes <= room;
+        let new_bytes = options.segment_bytes_max(free).min(free / 8);
         let totals = state.segments.totals();
         let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
         let mut level = self.level.lock();
@@ -238,7 +237,7 @@ impl Compactor {
             .filter(|(number, (is_to_be_left, garbage))| {
                 *is_to_be_left
                     || (threshold.is_exceeded_by(*garbage)
-                        && !is_only_padded(&state, &state.segments[number]))
+                        && !is_only_padded(&state, &state.segments[number], new_bytes))
             })
             .max_by_key(|(_, why)| *why)
             .map(|(number, _)| number);

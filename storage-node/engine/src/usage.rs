@@ -22,7 +22,7 @@ const ROWS_AT_ONCE: usize = 1_000;
 
 /// A row's usage, or a change in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct UsageDelta {
+pub(crate) struct UsageDelta {
     pub(crate) objects: i64,
     pub(crate) bytes: i64,
 }

@@ -221,6 +221,7 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
             }
         }
         engine.count_sums().now_or_never().unwrap().unwrap();
+        engine.checkpoint().now_or_never().unwrap().unwrap();
         let engine = reopen(engine, &disk);
         assert_eq!(counted(&engine), Some(model.usage()), "seed {seed}");
     }

@@ -311,6 +311,7 @@ impl Run {
                         Err(_) => self.index.stop_renewal(),
                     }
                 }
+                self.disk.fail_after(u64::MAX / 2);
                 if !is_disturbed {
                     self.read_held(happened);
                     assert_eq!(

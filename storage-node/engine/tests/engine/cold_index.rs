@@ -17,6 +17,8 @@ struct PageCache {
     seeks: HashMap<ThreadId, usize>,
     /// It keeps nothing of large reads.
     is_small: bool,
+    /// Syncs empty it. With debug assertions, redb reads all pages before the sync that ends its start.
+    is_opening: bool,
 }
 
 /// A folder or a file whose reads seek, unless they are cached.
@@ -77,6 +79,11 @@ impl DiskFile for Seeking<Arc<dyn DiskFile>> {
     }
 
     fn sync(&self) -> io::Result<()> {
+        let mut cache = self.1.lock();
+        if cache.is_opening {
+            cache.pages.clear();
+            cache.seeks.clear();
+        }
         self.0.sync()
     }
 
@@ -124,7 +131,9 @@ async fn no_thread_seeks_for_each_change() {
             cache.seeks.clear();
         };
         (options.is_driven_by_caller, options.index_cache_bytes) = (false, 0);
+        cache.lock().is_opening = true;
         let (engine, _) = Engine::open(shared(&disk), options).unwrap();
+        cache.lock().is_opening = false;
         check("replay");
         engine.checkpoint().await.unwrap();
         check("checkpoint");

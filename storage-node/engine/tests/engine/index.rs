@@ -151,6 +151,8 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
             failed += u32::from(fail_checkpoint(&engine, &disk, time, after));
         };
         let renewed = with_turns(engine.renew_index(None), &mut disturb);
+        // Eight failures in a row would close the disk.
+        drop(now(engine.checkpoint()));
         let walked = with_turns(engine.walk_index(None), &mut disturb);
         let stats = engine.stats();
         if stats.is_lost {

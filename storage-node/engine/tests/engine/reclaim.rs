@@ -409,7 +409,17 @@ fn padding_is_not_compacted_for_ever() {
         write(&engine, row(&object(&format!("k{number}")), 1, 0)).unwrap();
         compact_all(&engine);
     }
-    assert!(engine.stats().records <= 40, "{:?}", engine.stats());
+    assert_eq!(engine.stats().records, 20);
+}
+
+/// Each copy gets a commit of its own, and so the same padding.
+#[test]
+fn copies_are_not_copied_again_until_something_changes() {
+    let engine = create(&SimulatedDisk::new(1), options());
+    for number in 0..100 {
+        write(&engine, row(&object(&format!("k{number}")), 1, 0)).unwrap();
+    }
+    assert!((0..200).any(|_| !now(engine.compact_once(1)).unwrap().has_more));
 }
 
 /// Fills so much of the space above twice the reserve, overwrites at random, and deletes all. Returns the tenths of bytes that were
