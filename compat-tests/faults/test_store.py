@@ -71,6 +71,38 @@ def test_footprint_of_one_gib(tmp_path):
         store.process.terminate()
 
 
+def test_indexes_move_to_another_folder_and_losing_it_loses_no_object(tmp_path: Path) -> None:
+    ssd = tmp_path / "ssd"
+    plain, store = (Store(tmp_path, disks=("a", "b"), more=more) for more in ((), ("--index-dir", ssd)))
+
+    def have_moved() -> bool:
+        return [ssd in index.parents for index in tmp_path.rglob("index.redb")] == [True, True]
+
+    try:
+        fill(plain.start())
+        plain.stop()
+        assert "is not a folder" in store.refuses_to_start()[1]
+        ssd.mkdir()
+        store.start()
+        wait_until(have_moved, "both indexes in their folder", 60)
+        store.stop()
+        assert "give --index-dir at every start" in plain.refuses_to_start()[1]
+        shutil.rmtree(ssd)
+        ssd.mkdir()
+        assert f"{ssd}/new-disk" in store.refuses_to_start()[1]
+        assert list(ssd.iterdir()) == []
+        (ssd / "new-disk").touch()
+        assert_kept(store.start().s3())
+        wait_until(store.is_whole, "every replica", 60)
+        assert have_moved()
+        store.stop()
+        subprocess.run([store.binary, "node", "rebuild-index", "--data", store.data], check=True)
+        assert_kept(plain.start().s3())
+    finally:
+        plain.process.terminate()
+        store.process.terminate()
+
+
 def replace(store, disk):
     """By docs/guide/failures.md: an empty disk, and a file that says that it is new."""
     shutil.rmtree(disk)

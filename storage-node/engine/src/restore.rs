@@ -6,6 +6,7 @@
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
+use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
 use crate::pin::{PinFile, remove_if_there};
 use crate::salvage::LogReader;
@@ -14,7 +15,6 @@ use crate::segment::location::Position;
 use crate::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, encode, number};
 use crate::segment::scan::{ScanItem, Scanner};
 use crate::segment::writer::write_end_marker;
-use crate::store::DOUBT_NAME;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
@@ -251,15 +251,6 @@ impl DiskCopy {
         )?;
         Ok(self.holes)
     }
-}
-
-/// Pages of different checkpoints would pass their checksums.
-fn forget_index(disk: &dyn Disk) -> io::Result<()> {
-    for name in [INDEX_NAME, DOUBT_NAME, "inventory", "inventory.copy"] {
-        remove_if_there(disk, name)?;
-    }
-    disk.create(DOUBT_NAME, 0)?;
-    disk.sync_directory()
 }
 
 /// Durably fills a range with facts; the last one is stretched to its end. A range too short for one is the padding of a commit.

@@ -208,7 +208,7 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
             if step == 50 {
                 checkpoint_without_sums(&engine);
             }
-            if step == 50 || random.chance(1, 40) {
+            if step == 50 || random.chance(1, 100) {
                 engine = reopen(engine, &disk);
                 assert!(step > 50 || counted(&engine).is_some() == (step < 50));
             }

@@ -2,9 +2,10 @@
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
-use crate::inventory::Inventory;
+use crate::inventory::{INVENTORY_NAMES, Inventory};
+use crate::pin::remove_if_there;
 use crate::recovery::io_failure;
-use crate::store::Store;
+use crate::store::{DOUBT_NAME, Store};
 use crate::{Engine, EngineError, EngineOptions};
 use std::sync::Arc;
 
@@ -50,6 +51,15 @@ fn has_index(folder: &dyn Disk) -> Result<bool, EngineError> {
 
 fn is_moved(disk: &dyn Disk, inventory: Option<&Inventory>) -> Result<bool, EngineError> {
     Ok(inventory.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
+}
+
+/// Makes the next start build an index on the disk itself, from whatever segments it finds.
+pub(crate) fn forget_index(disk: &dyn Disk) -> std::io::Result<()> {
+    for name in [INDEX_NAME, DOUBT_NAME].into_iter().chain(INVENTORY_NAMES) {
+        remove_if_there(disk, name)?;
+    }
+    disk.create(DOUBT_NAME, 0)?;
+    disk.sync_directory()
 }
 
 impl Engine {

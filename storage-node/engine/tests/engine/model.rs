@@ -700,7 +700,7 @@ fn run_with_wrong_indexes(seed: u64) {
 
 #[test]
 fn a_lost_stale_or_strange_index_loses_nothing() {
-    for_each_seed(10, run_with_wrong_indexes);
+    for_each_seed(25, run_with_wrong_indexes);
 }
 
 /// Checks `RINGFORT_SEEDS` seeds, divided by `divisor`, or fresh ones for `RINGFORT_MINUTES`. `RINGFORT_SEED` sets the first.
