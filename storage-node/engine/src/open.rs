@@ -156,9 +156,8 @@ impl Engine {
         };
         if rebuild.is_none() && options.index_folder.is_none() && Self::is_index_moved(&*disk)? {
             return Err(EngineError::Io {
-what: "open it".to_owned(),
-message:                 "its index has moved: give --index-dir at every start, or bring the index back with `ringfort node rebuild-index`"
-                    .to_owned(),
+                what: "open it".to_owned(),
+                message: "its index has moved: it needs its --index-dir".to_owned(),
             });
         }
         match recovery::open(&disk, watchdog, options, rebuild) {

@@ -7,6 +7,7 @@ use crate::pin::remove_if_there;
 use crate::recovery::io_failure;
 use crate::store::{DOUBT_NAME, Store};
 use crate::{Engine, EngineError, EngineOptions};
+use std::io;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -54,7 +55,7 @@ fn is_moved(disk: &dyn Disk, inventory: Option<&Inventory>) -> Result<bool, Engi
 }
 
 /// Makes the next start build an index on the disk itself, from whatever segments it finds.
-pub(crate) fn forget_index(disk: &dyn Disk) -> std::io::Result<()> {
+pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
     for name in [INDEX_NAME, DOUBT_NAME].into_iter().chain(INVENTORY_NAMES) {
         remove_if_there(disk, name)?;
     }

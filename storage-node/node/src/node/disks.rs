@@ -355,6 +355,12 @@ impl Opener {
         is_moved: bool,
     ) -> Result<Option<Arc<dyn Disk>>, NodeStartError> {
         let Some(parent) = &self.config.index_dir else {
+            if is_moved {
+                return Err(NodeStartError::IndexAway(format!(
+                    "the index of disk {id} has moved: give --index-dir at every start, or bring the index back with `ringfort node \
+                     rebuild-index`"
+                )));
+            }
             return Ok(None);
         };
         let folder = parent.join(id.to_string());
