@@ -66,7 +66,6 @@ pub fn restore(
 /// A partition in which a disk was a full member when it was copied.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PastRow {
-    /// The row's epoch.
     pub epoch: Epoch,
     /// When the disk had joined.
     pub joined: Epoch,
@@ -77,11 +76,9 @@ pub struct PastRow {
 /// What one disk knows of a partition.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionCopy {
-    /// The disk.
     pub disk: DiskId,
     /// When it last joined; 0 if it never has.
     pub joined: Epoch,
-    /// Its floor.
     pub floor: Ballot,
     /// `None` unless it was a full member.
     pub past: Option<PastRow>,

@@ -145,9 +145,8 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
             say("There may be more: a disk is silent or still merging, or only its node's log names them all.".into());
         }
         for name in report.unconfirmed.iter().map(|it| quoted(it)) {
-            say(format!(
-                "Perhaps deleted, and unusable until you run: ringfort unsafe-recover --restored --keep {name} --confirm {id}"
-            ));
+            let keep = format!("ringfort unsafe-recover --restored --keep {name} --confirm {id}");
+            say(format!("Perhaps deleted, so unusable. To keep it: {keep}"));
         }
         return;
     }
@@ -157,9 +156,7 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
     }
     say("Later writes are LOST, and later deletions and revocations are undone. The original nodes must stay stopped.".into());
     if let count @ 1.. = report.incomplete {
-        say(format!(
-            "{count} partitions have too few full copies: older objects may be LOST too."
-        ));
+        say(count.to_string() + " partitions have too few copies: older data may be LOST too.");
     }
     (plan.given_up.iter()).for_each(|it| say(format!("Given up for good: {it}")));
     (plan.codes_retired.iter()).for_each(|it| say(format!("The code of {it} is turned off.")));

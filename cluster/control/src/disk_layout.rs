@@ -24,12 +24,9 @@ pub fn write(disk: &Path, layout: &Layout) -> Result<(), FileError> {
     layout_store::write(&disk.join(FOLDER), layout)
 }
 
-/// Marks a disk as restored on purpose. `fallback` stands in for a copy of the layout that is missing or damaged.
+/// Marks a disk as restored on purpose. `fallback` stands in for a copy of the layout that is missing or unreadable.
 pub fn mark_restored(disk: &Path, id: DiskId, fallback: &Layout) -> Result<(), FileError> {
-    let own = match read(disk) {
-        Err(FileError::Damaged { .. }) => None,
-        read => read?,
-    };
+    let own = read(disk).unwrap_or_default();
     let layout = own.as_ref().unwrap_or(fallback);
     let id_of = |member: &Member| Some(layout.disks.get(usize::from(member.disk))?.id);
     let rows = (0..).zip(&layout.rows).filter_map(|(number, row)| {

@@ -257,7 +257,8 @@ impl Recoverer {
     }
 }
 
-fn name(layout: &Layout, node: NodeId) -> String {
+/// A node's name, or its id if the layout lacks it.
+pub fn name(layout: &Layout, node: NodeId) -> String {
     let entry = layout.node(node);
     entry.map_or_else(|| node.to_string(), |(_, entry)| entry.name.clone())
 }

@@ -7,7 +7,7 @@ use ringfort_admin_api::recovery::{
 use ringfort_admin_server::Recover;
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions};
+use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions, name};
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
@@ -157,11 +157,6 @@ fn entry(account: &RecoveryAccount) -> RecoveryEntry {
         at_ms: account.at_ms,
         what: account.what.clone(),
     }
-}
-
-fn name(layout: &Layout, node: NodeId) -> String {
-    let entry = layout.node(node);
-    entry.map_or_else(|| node.to_string(), |(_, entry)| entry.name.clone())
 }
 
 fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan {

@@ -1,7 +1,7 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
 use super::copies::{Copies, unready};
-use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, name};
+use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
 use crate::recovery::AcceptedRecovery;
 use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
@@ -44,17 +44,9 @@ impl Recoverer {
             disks: wanted.disks.clone(),
             unwell: self.ended_replicas(&survey, wanted).await,
         };
-        let left: Vec<NodeId> = base
-            .nodes
-            .iter()
-            .map(|node| node.id)
-            .filter(|node| !loss.takes_node(*node))
-            .collect();
-        let silent: Vec<NodeId> = left
-            .iter()
-            .copied()
-            .filter(|node| !survey.contains_key(node))
-            .collect();
+        let left = left_of(&base, wanted);
+        let mut silent = left.clone();
+        silent.retain(|node| !survey.contains_key(node));
         let standings = self.standings(&survey).await;
         let begun = begun_recoveries(&base, &survey, &standings);
         let has_control = loss.leaves_control(&base, &deciders(&standings));

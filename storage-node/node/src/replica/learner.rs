@@ -265,8 +265,7 @@ impl DiskReplica {
         adoptions: &[(Learning, Adoption)],
         generations: &[(BucketId, Generation)],
     ) -> Result<(), EngineError> {
-        let facts = adoptions.iter().map(|(one, facts)| (one.partition, *facts));
-        self.adopt_facts(facts, generations).await?;
+        self.adopt_facts(adoptions, generations).await?;
         let engine = &self.inner.engine;
         // Submitted only once the facts are durable, so that an identity is never found without the facts that it depends on.
         let mut commits = Vec::new();
@@ -287,20 +286,10 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably stores what an already voting member adopts. Until then it must not count as having copied.
-    pub(crate) async fn adopt_as_stayer(
+    /// Durably raises floors, birth bounds and generations to the given values. Never lowers any.
+    pub(crate) async fn adopt_facts(
         &self,
         adoptions: &[(Learning, Adoption)],
-        generations: &[(BucketId, Generation)],
-    ) -> Result<(), EngineError> {
-        let facts = adoptions.iter().map(|(one, facts)| (one.partition, *facts));
-        self.adopt_facts(facts, generations).await
-    }
-
-    /// Durably raises floors, birth bounds and generations to the given values. Never lowers any.
-    async fn adopt_facts(
-        &self,
-        adoptions: impl Iterator<Item = (PartitionId, Adoption)>,
         generations: &[(BucketId, Generation)],
     ) -> Result<(), EngineError> {
         let engine = &self.inner.engine;
@@ -311,7 +300,7 @@ impl DiskReplica {
         });
         try_join_all(raised).await?;
         let mut commits = Vec::new();
-        for (partition, Adoption { floor, bound }) in adoptions {
+        for &(Learning { partition, .. }, Adoption { floor, bound }) in adoptions {
             let held = engine.partition(partition);
             if held.floor < floor {
                 let ballot = floor;

@@ -63,7 +63,7 @@ impl Joiner {
         let heard = self.ask_old_members(&mut of_them, false).await;
         let done = batch
             .disk
-            .adopt_as_stayer(&heard.adoptions, &heard.generations);
+            .adopt_facts(&heard.adoptions, &heard.generations);
         if let Err(error) = done.await {
             for (one, _) in heard.adoptions {
                 of_them.fail(one.partition, error.to_string());

@@ -112,6 +112,6 @@ impl Merge<'_> {
 }
 
 fn is_doubted(survey: &Survey, (key, id, held): &Listed) -> bool {
-    let is_internal = key.bucket.may_use_reserve() && key.bucket != BucketId::SYSTEM;
+    let is_internal = key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
     !is_internal && (survey.copies.get(id)).is_some_and(|it| is_perhaps_deleted(it, held))
 }
