@@ -61,9 +61,7 @@ impl Joiner {
         let mut of_them = Batch::new(layout, batch.disk, staying, batch.limiter);
         // Their promises are not needed: a promise binds only in the epoch in which it was made.
         let heard = self.ask_old_members(&mut of_them, false).await;
-        let done = batch
-            .disk
-            .adopt_facts(&heard.adoptions, &heard.generations);
+        let done = batch.disk.adopt_facts(&heard.adoptions, &heard.generations);
         if let Err(error) = done.await {
             for (one, _) in heard.adoptions {
                 of_them.fail(one.partition, error.to_string());
