@@ -136,7 +136,8 @@ impl Cluster {
 
     /// Stops a node and wipes its system disk, if a token to replace it can be had.
     pub fn reinstall(&self, machine: usize) {
-        let (name, addresses) = (short(self.machines[machine].lock().id), self.addresses());
+        let name = short(self.machines[machine].lock().id);
+        let addresses = self.addresses();
         if let Some(secret) = self.node_token(Some(&name)) {
             let mut machine = self.machines[machine].lock();
             machine.reinstall(secret);

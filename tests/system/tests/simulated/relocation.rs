@@ -1,5 +1,7 @@
 //! New addresses and lost system disks cost no rebuild, and copies of a machine displace nothing.
 
+#![allow(clippy::unwrap_used, reason = "test code")]
+
 use crate::extract::{fill, served};
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::NodeId;
