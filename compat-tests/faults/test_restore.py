@@ -172,10 +172,15 @@ def test_what_moves_after_the_pin_comes_back_from_its_old_disk(tmp_path: Path) -
 def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store]) -> None:
     store, restored = store_in("live").start(), store_in("copy")
     fill(store.s3())
+    store.ringfort("kms", "export", "--output", store.folder / "keys")
     store.stop()
     copy(store.data / "disk1", restored.data / "disk1")
     ringfort(*advice(restored.refuses_to_start()[1], "cluster restore"))
-    check(restored.start().s3())
+    restored.process.start()
+    wait_until(lambda: "kms import" in restored.process.log_tail(), "the call for the keys", 60)
+    restored.ringfort("kms", "import", store.folder / "keys")
+    restored.wait_ready()
+    check(store.s3(restored.endpoint))
 
 
 @pytest.mark.long
@@ -250,7 +255,7 @@ def put_back(cluster: Cluster, flag: str) -> None:
         ringfort("cluster", "restore", "--data", cluster.folder / node.name, flag)
 
 
-def recover_as_doctor_says(cluster: Cluster) -> None:
+def recover_as_doctor_says(cluster: Cluster, keys: Path | None = None) -> None:
     for node in cluster.nodes:
         node.start()
     for admin in cluster.node_admin:
@@ -258,8 +263,10 @@ def recover_as_doctor_says(cluster: Cluster) -> None:
     at = ("--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token)
     words = [it for it in advice(ringfort("doctor", *at, code=1), "unsafe-recover") if it != "--dry-run"]
     ringfort(*words, *at, "--confirm", cluster.cluster_id)
-    cluster.ensure_all_running()
     wait_until(cluster.is_whole, "all replicas", 60)
+    if keys:
+        cluster.admin("kms", "import", keys)
+    cluster.ensure_all_running()
 
 
 @pytest.mark.long
@@ -312,8 +319,7 @@ def test_a_cluster_comes_back_without_its_system_disks(tmp_path: Path) -> None:
             assert "one node at a time" in ringfort(*words, "--disk", tmp_path / f"n{int(node.name[1]) % 3 + 1}-disk0", code=2)
             assert "is missing" in ringfort(*words[:-2], code=INCOMPLETE)
             ringfort(*words)
-        recover_as_doctor_says(cluster)
-        cluster.admin("kms", "import", tmp_path / "keys")
+        recover_as_doctor_says(cluster, tmp_path / "keys")
         check(s3, OLD | {"sealed": b"secret"})
         cluster.join_node("n4")
         wait_until(lambda: len(cluster.status()["nodes"]) == 4, "a new node", 60)

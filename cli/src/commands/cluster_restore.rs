@@ -63,7 +63,7 @@ fn print(report: &RestoreReport, kind: CopyKind) {
             "Marked the disks as restored. With --atomic, their records are not checked."
         ),
         (_, Some(at)) => anstream::println!(
-            "This copy may be INCOMPLETE. It has a pin of {at}: repeat this command with --to-pin."
+            "This copy may be INCOMPLETE. Unless that was refused, repeat this command with --to-pin for its pin of {at}."
         ),
         (_, None) => anstream::println!(
             "Saved what this copy has. It had no pin, so it may be INCOMPLETE: objects of any age may be missing without a trace, \
@@ -72,7 +72,7 @@ fn print(report: &RestoreReport, kind: CopyKind) {
     }
     if report.is_rebuilt {
         anstream::println!(
-            "Rebuilt the data folder: start with your usual flags. Built-in encryption keys then need `ringfort kms import`."
+            "Rebuilt the data folder: start with your usual flags. Last, run `ringfort kms import FILE`: access keys need the built-in master key."
         );
     }
     match report.is_alone {

@@ -102,7 +102,7 @@ impl ControlAcceptor {
                 %node,
                 "this node has lost its `control` file and no longer takes part in decisions about the layout: replace it \
                  in the control set with `ringfort layout apply --control`; if it is the only node of the control set, run \
-                 `ringfort unsafe-recover`"
+                 `ringfort unsafe-recover`. After `ringfort cluster restore`, this is expected: follow that command instead"
             );
         }
         if is_new {

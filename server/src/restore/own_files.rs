@@ -21,13 +21,10 @@ pub(super) fn owner<'a, 'd>(
     disks: impl Iterator<Item = (&'d PathBuf, &'d DiskCopy)>,
 ) -> Result<&'a NodeEntry, Failure> {
     let has_one_node = server::disks_of(data)?.is_empty();
-    let own_cluster = look_at_layout(data)
-        .ok()
-        .flatten()
-        .map_or(layout.cluster, |it| it.cluster);
-    let mut owner = Identity::load(data)
-        .map_err(Failure::start)?
-        .map(|it| it.name().id);
+    let own = look_at_layout(data).ok().flatten();
+    let own_cluster = own.map_or(layout.cluster, |it| it.cluster);
+    let identity = Identity::load(data).map_err(Failure::start)?;
+    let mut owner = identity.map(|it| it.name().id);
     for (folder, copy) in disks {
         let (disk, cluster) = copy.ids();
         let node = layout.node_of(disk).map(|it| it.id);
@@ -51,10 +48,8 @@ pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<
         return Ok(false);
     }
     let authority = Authority::load(data).map_err(Failure::start)?;
-    let (given, path) = (
-        admin_token::chosen_for_new_folder(data)?,
-        folder::admin_token_path(data),
-    );
+    let given = admin_token::chosen_for_new_folder(data)?;
+    let path = folder::admin_token_path(data);
     if authority.is_none_or(|it| it.cluster() != layout.cluster)
         || given.is_none() && !path.exists()
     {
@@ -75,11 +70,6 @@ pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<
     };
     folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
     member::save_id(data, node.id)?;
-    member::become_member(
-        data,
-        node.id,
-        &node.address,
-        ringfort_admin_server::hash_token(&token),
-    )?;
-    Ok(true)
+    let token_hash = ringfort_admin_server::hash_token(&token);
+    member::become_member(data, node.id, &node.address, token_hash).map(|()| true)
 }

@@ -8,7 +8,7 @@ use crate::folder::{self, probe};
 use ringfort_admin_api::recovery::RecoveryRequest;
 use ringfort_admin_server::Recover;
 use ringfort_control::disk_layout;
-use ringfort_control::file::Secrecy;
+use ringfort_control::file::{self, Secrecy};
 use ringfort_ring::layout::{Layout, NodeEntry};
 use ringfort_wire::blocking::spawn_blocking;
 use std::path::{Path, PathBuf};
@@ -20,11 +20,8 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The copies of a server's own files on these disks.
 pub(crate) fn copies(disks: &[PathBuf]) -> Vec<PathBuf> {
-    disks
-        .iter()
-        .filter(|it| has_copy(it))
-        .map(|it| it.join(FOLDER))
-        .collect()
+    let further = disks.iter().filter(|it| has_copy(it));
+    further.map(|it| it.join(FOLDER)).collect()
 }
 
 pub(crate) fn is_server(homes: &[PathBuf], node: &NodeEntry) -> bool {
@@ -51,6 +48,9 @@ pub(crate) fn rebuild(
             "this store was created with --nodes: restore its whole folder, and give that as --data",
         ));
     }
+    // The catalog has the first key, or an operator has deleted it.
+    let mark = data.join("root-key.made");
+    file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::start)?;
     let made = ServerManifest {
         cluster: layout.cluster.to_string(),
         nodes: vec![node.id.to_string()],
@@ -75,10 +75,8 @@ pub(super) async fn finish(recover: Arc<dyn Recover>, disks: Vec<PathBuf>) {
     let mut told = String::new();
     loop {
         let disks = disks.clone();
-        if !spawn_blocking(move || is_pending(&disks))
-            .await
-            .unwrap_or(false)
-        {
+        let pending = spawn_blocking(move || is_pending(&disks)).await;
+        if !pending.unwrap_or(false) {
             return;
         }
         let request = RecoveryRequest {

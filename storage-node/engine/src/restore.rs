@@ -81,16 +81,13 @@ impl DiskCopy {
             // Only an index can tell. A live copy is not whole either way, and a start checks an atomic one again.
             _ => (there, log.missing_segments().unwrap_or_default()),
         };
+        let is_missing = |it| format!("{} is missing", segment_name(it));
         let mut copy = Self {
             disk,
             log,
             kind,
             pin,
-            holes: Vec::from_iter(
-                missing
-                    .iter()
-                    .map(|it| format!("{} is missing", segment_name(*it))),
-            ),
+            holes: missing.into_iter().map(is_missing).collect(),
             gaps: Vec::new(),
             open_ends: Vec::new(),
             last_sequence: 0,
@@ -178,11 +175,8 @@ impl DiskCopy {
         let disk = &*self.disk;
         if let Some(mut pin) = self.pin.clone() {
             // Padding hides a hole from the next check.
-            let mut mended = self
-                .gaps
-                .iter()
-                .map(|it| it.0)
-                .chain(self.open_ends.iter().map(|it| it.0));
+            let gaps = self.gaps.iter().map(|it| it.0);
+            let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
             pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
                 true => PinState::Dismissed,
                 false => PinState::Restored,
@@ -205,51 +199,35 @@ impl DiskCopy {
         if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
             horizon = pin.horizon;
             // Older ones too: a copy that deletes nothing keeps what compaction has removed.
-            for number in there
-                .iter()
-                .filter(|it| pin.segments.binary_search(it).is_err())
-            {
+            let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
+            for number in there.iter().filter(is_other) {
                 disk.remove(&segment_name(*number))?;
             }
         }
         for (number, gap) in &self.gaps {
-            let nothing = (FactKey::Floor(PartitionId(0)), 0);
-            write_facts(
-                &self.segment(*number)?,
-                gap.clone(),
-                std::iter::repeat(nothing),
-            )?;
+            let nothing = std::iter::repeat((FactKey::Floor(PartitionId(0)), 0));
+            write_facts(&self.segment(*number)?, gap.clone(), nothing)?;
         }
         for (number, end) in &self.open_ends {
             write_end_marker(&self.segment(*number)?, *end, 0, Position::default())?;
         }
         let previous = there.last().copied().unwrap_or(0);
-        let last = SegmentFile::create(
-            disk,
-            self.ids(),
-            (previous + 1, self.last_sequence + 1, previous),
-            0,
-        )?;
+        let header = (previous + 1, self.last_sequence + 1, previous);
+        let last = SegmentFile::create(disk, self.ids(), header, 0)?;
         let lost = (0..layout.partition_count())
             .map(|it| (FactKey::Lost(PartitionId(it)), layout.version + 1));
         let offset = HEADER_LEN + (lost.len() * FACT_LEN) as u64;
         write_facts(&last, HEADER_LEN..offset, lost)?;
         let (disk_id, cluster) = self.ids();
-        let synced = Position {
-            offset,
-            ..last.begin()
+        let segment = last.number;
+        let facts = AnchorFacts {
+            counter: 0,
+            disk_id,
+            cluster,
+            horizon,
+            synced: Position { segment, offset },
         };
-        Anchor::create(
-            disk,
-            AnchorFacts {
-                counter: 0,
-                disk_id,
-                cluster,
-                horizon,
-                synced,
-            },
-        )?;
-        Ok(self.holes)
+        Anchor::create(disk, facts).map(|()| self.holes)
     }
 }
 
@@ -262,16 +240,11 @@ fn write_facts(
     let len = usize::try_from(range.end - range.start).map_err(io::Error::other)?;
     let mut bytes = Vec::with_capacity(len);
     for (key, value) in facts.take(len / FACT_LEN) {
-        let entry = Entry::Fact {
-            key,
-            value: number(value),
-        };
-        let left = len - bytes.len();
+        let (value, left) = (number(value), len - bytes.len());
+        let entry = Entry::Fact { key, value };
+        let record_len = if left < 2 * FACT_LEN { left } else { FACT_LEN };
         let mut fields = entry.encode_fields();
-        fields.resize(
-            if left < 2 * FACT_LEN { left } else { FACT_LEN } - HEAD_LEN,
-            0,
-        );
+        fields.resize(record_len - HEAD_LEN, 0);
         let head = (segment.first_sequence, false, Position::default());
         let record = encode(&segment.salt, &entry, &fields, head, (&[], &[]));
         bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);

@@ -6,9 +6,10 @@ use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinReport, PostBackupPin};
 use ringfort_admin_api::figures::moment;
-use ringfort_ring::layout::DiskStanding;
+use ringfort_ring::layout::{DiskEntry, DiskStanding};
 use ringfort_ring::level::require;
 use ringfort_wire::message::{PinRequest, PinState, PinStatus};
+use std::collections::BTreeMap;
 
 const FOR_MAX_S: u64 = 30 * 24 * 60 * 60;
 
@@ -64,34 +65,20 @@ fn pins(disks: &[DiskPin]) -> impl Iterator<Item = PinStatus> {
 }
 
 async fn ask(state: &AdminState, request: PinRequest) -> Result<Vec<DiskPin>, ApiError> {
-    let layout = state
-        .coordinator
-        .layout()
-        .ok_or_else(ApiError::not_formed)?;
+    let layout = state.coordinator.layout();
+    let layout = layout.ok_or_else(ApiError::not_formed)?;
     require("a pin", PinRequest::LEVEL, Some(layout.level))?;
     let replies = state.coordinator.ask_all_nodes(&request).await;
-    let used = layout
-        .disks
-        .iter()
-        .filter(|it| it.standing != DiskStanding::Out);
-    let disks = used.map(|disk| {
+    let replies = BTreeMap::from_iter(replies);
+    let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;
+    let disks = layout.disks.iter().filter(is_used).map(|disk| {
         let node = &layout.nodes[usize::from(disk.node)];
-        let pin = replies
-            .iter()
-            .find(|it| it.0 == node.id)
-            .and_then(|(_, reply)| match reply {
-                Ok(reply) => reply
-                    .disks
-                    .iter()
-                    .find(|it| it.0 == disk.id)
-                    .map(|it| it.1.clone()),
-                Err(error) => Some(Err(error.to_string())),
-            });
-        let name = format!("disk {:.8} of {}", disk.id.to_string(), node.name);
-        (
-            name,
-            pin.unwrap_or_else(|| Err("it is not open".to_owned())),
-        )
+        let found = replies.get(&node.id).and_then(|reply| match reply {
+            Ok(reply) => Some(reply.disks.iter().find(|it| it.0 == disk.id)?.1.clone()),
+            Err(error) => Some(Err(error.to_string())),
+        });
+        let pin = found.unwrap_or_else(|| Err("it is not open".to_owned()));
+        (format!("disk {} of {}", disk.id, node.name), pin)
     });
     Ok(disks.collect())
 }

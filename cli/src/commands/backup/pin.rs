@@ -36,12 +36,8 @@ pub(super) async fn unpin(admin: &AdminArgs) -> Result<ExitCode, Failure> {
         "The pin has held. `ringfort cluster restore --to-pin` returns its copy to {}.",
         moment(report.at_ms)
     );
-    conclude(
-        admin,
-        &report,
-        &good,
-        "A copy of these disks may NOT be whole: pin and copy again.",
-    )
+    let bad = "A copy of these disks may NOT be whole: pin and copy again.";
+    conclude(admin, &report, &good, bad)
 }
 
 fn conclude(
