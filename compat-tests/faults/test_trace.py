@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 import time
@@ -35,7 +36,7 @@ def watch(stack: ExitStack, store: Store, *words: str) -> Any:
     argv = [store.binary, "trace", "--for", "60s", "--data", store.data, *words]
     trace: Any = stack.enter_context(subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True))
     stack.callback(trace.kill)
-    assert trace.stderr.readline().startswith("watching")
+    assert re.match(r"watching \w", trace.stderr.readline())
     return trace.stdout
 
 

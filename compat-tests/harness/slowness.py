@@ -76,7 +76,7 @@ def slow_cluster(fault: str, folder: Path) -> Iterator[Cluster]:
     """The culprit is node n2, Vault, the account `lab`, or its key `state.json`."""
     with ExitStack() as stack:
         vault: Any = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Transit))
-        vault.delay = 0
+        vault.delay, vault.handle_error = 0, lambda *_: None  # Callers leave early.
         threading.Thread(target=vault.serve_forever, daemon=True).start()
         stack.callback(vault.shutdown)
         (folder / "token").write_text("token")
@@ -117,7 +117,7 @@ def slow_cluster(fault: str, folder: Path) -> Iterator[Cluster]:
             if fault == "disk":
                 stack.callback(SlowSyncs(cluster.nodes[1].pid, 0.3).end)
             elif fault == "link":
-                links[1].throttle(150_000)
+                links[1].throttle(80_000)
             elif fault == "vault":
                 vault.delay = 1.5
             elif fault == "client":

@@ -13,7 +13,7 @@ use ringfort_ring::id::{NodeId, Shard};
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{PingReply, PingRequest};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout_at};
 
 /// Clocks that differ by no more than this agree.
@@ -74,7 +74,7 @@ impl ClockBounds {
 
 /// The last sample of each node's clock.
 #[derive(Default)]
-pub(crate) struct ClockSamples(RwLock<HashMap<NodeId, Sample>>);
+pub(crate) struct ClockSamples(RwLock<BTreeMap<NodeId, Sample>>);
 
 /// What a node's clock showed at some instant between `sent` and `received`.
 struct Sample {

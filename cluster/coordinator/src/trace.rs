@@ -7,10 +7,10 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::level::Level;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
-    Call, ReportTraceRequest, TracePage, TraceQuery, TraceTotals, TracedRequest,
+    Call, ReportTraceRequest, Severity, TracePage, TraceQuery, TraceTotals, TracedRequest,
 };
 use ringfort_wire::task::boxed;
-use ringfort_wire::trace::{Severity, TraceBoard};
+use ringfort_wire::trace::TraceBoard;
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -36,13 +36,13 @@ impl Tracer {
     }
 
     /// Offers a request to the watches. Never waits for a reader.
-    pub fn record(&self, mut request: TracedRequest, added: &TraceTotals, is_kept: bool) {
+    pub fn record(&self, mut request: TracedRequest, added: &TraceTotals, kept: Option<Severity>) {
         let mut unsent = self.unsent.lock();
         request.gateway.clone_from(&unsent.gateway);
         for (query, page) in &mut unsent.pages {
             page.add(query, &request, added);
         }
-        unsent.kept.extend(is_kept.then_some(request));
+        unsent.kept.extend(kept.zip(Some(request)));
     }
 }
 
@@ -60,6 +60,11 @@ impl Coordinator {
         loop {
             self.publish_latencies(tracer.round.fetch_add(1, Relaxed));
             tracer.counts.iter().for_each(|it| it.store(0, Relaxed));
+            if tracer.unsent.lock().gateway.is_empty()
+                && let Some(name) = self.process_name()
+            {
+                tracer.unsent.lock().gateway = name;
+            }
             let report = self.take_report();
             let report_for = |board| {
                 let mut part = report.clone();
@@ -99,14 +104,15 @@ impl Coordinator {
         }
     }
 
+    fn process_name(&self) -> Option<String> {
+        match self.process_report().nodes.first() {
+            Some(node) => Some(self.layout()?.node(*node)?.1.name.clone()),
+            None => Some(self.inner.gateway.get()?.1.clone()),
+        }
+    }
+
     fn take_report(&self) -> ReportTraceRequest {
-        let layout = self.layout();
-        let mut nodes = layout.iter().flat_map(|layout| &layout.nodes);
-        let node = nodes.find(|node| self.inner.transport.is_local(node.id));
-        let gateway = self.inner.gateway.get().map(|it| &it.1);
-        let name = gateway.or(node.map(|node| &node.name));
         let mut unsent = self.tracer().unsent.lock();
-        unsent.gateway = name.cloned().unwrap_or_default();
         let pages = unsent.pages.iter_mut();
         ReportTraceRequest {
             pages: pages.map(|it| (it.0.clone(), take(&mut it.1))).collect(),

@@ -9,7 +9,7 @@ use ringfort_ring::slots::Slots;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 use ringfort_wire::message::ReadRequest;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ pub(super) const LAYOUT_WAIT_MAX: Duration = Duration::from_millis(500);
 /// One version of the layout, with the lookup tables that requests need.
 pub(super) struct ClusterView {
     pub(super) layout: Arc<Layout>,
-    node_of_disk: HashMap<DiskId, NodeId>,
+    node_of_disk: BTreeMap<DiskId, NodeId>,
     shares: OnceLock<DiskShares>,
     first_used: Instant,
 }

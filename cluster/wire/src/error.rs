@@ -6,10 +6,6 @@ use serde::{Deserialize, Serialize};
 pub const NO_QUORUM: &str = "not enough replicas";
 /// The same for a write that found no room.
 pub const DISKS_FULL: &str = "the disks are full";
-/// The same for a write that the replicas refuse for its time.
-pub const CLOCK_AHEAD: &str = "this gateway's clock is ahead of the storage nodes' clocks";
-/// The same for a request that exceeds a rate limit.
-pub const RATE_LIMITED: &str = "Please reduce your request rate:";
 
 /// A request failed on a node, for a reason other than the register's rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

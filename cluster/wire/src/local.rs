@@ -7,7 +7,7 @@ use crate::transport::{BoxFuture, Done, Lane, Peer, Service, Transport};
 use parking_lot::RwLock;
 use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 /// Carries requests to nodes of this process.
 #[derive(Default)]
 pub struct LocalTransport {
-    nodes: RwLock<HashMap<NodeId, Arc<dyn Service>>>,
+    nodes: RwLock<BTreeMap<NodeId, Arc<dyn Service>>>,
 }
 
 impl LocalTransport {

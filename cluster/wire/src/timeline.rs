@@ -64,6 +64,30 @@ pub struct Timings {
     pub failed_disks: BTreeSet<DiskId>,
     /// Why it has failed, for an operator.
     pub cause: Option<String>,
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why a request fails although the replicas answer. Clients may see these words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("a rate limit was reached")]
+    RateLimit,
+    #[error("concurrent writes kept winning")]
+    Contention,
+    #[error("{}", crate::error::DISKS_FULL)]
+    DisksFull,
+    #[error("this gateway's clock is ahead of the storage nodes' clocks")]
+    ClockAhead,
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+impl Obstacle {
+    /// Records that it has ended the current request, and returns its words.
+    pub fn record(self) -> String {
+        Timeline::current().inspect(|it| it.0.lock().obstacle = Some(self));
+        self.to_string()
+    }
 }
 
 /// Ends a wait when it is dropped.

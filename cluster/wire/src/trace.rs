@@ -1,6 +1,5 @@
 //! Filters, sums and keeps traced requests, in bounded memory. No IO.
 
-use crate::error::RATE_LIMITED;
 use crate::message::{ReportTraceRequest, TracePage, TraceQuery, TraceTotals, TracedRequest};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,29 +11,8 @@ pub const WATCH_TTL: Duration = Duration::from_secs(10);
 const WATCHES_MAX: usize = 8;
 /// The most requests or sums in a page.
 const PAGE_MAX: usize = 500;
-/// How many requests of each [`Severity`] a board keeps.
+/// How many requests of each severity a board keeps.
 const KEPT_MAX: usize = 2_000;
-
-/// Why a request is kept. Each has its own limits, so that strangers cannot crowd out failures.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
-    Failed,
-    Slow,
-    Refused,
-}
-
-impl Severity {
-    /// For a request that is not both fast and successful.
-    pub fn of(status: u16, cause: &str) -> Self {
-        match status {
-            503 if cause.starts_with(RATE_LIMITED) => Self::Refused,
-            _ if !cause.is_empty() => Self::Failed,
-            500 | 503 => Self::Failed,
-            400.. => Self::Refused,
-            _ => Self::Slow,
-        }
-    }
-}
 
 impl TraceQuery {
     fn matches(&self, request: &TracedRequest) -> bool {
@@ -138,10 +116,11 @@ impl TraceBoard {
     /// Takes a report, and returns what readers are watching.
     pub fn report(&mut self, report: ReportTraceRequest, now: Instant) -> Vec<TraceQuery> {
         self.watches.retain(|watch| now - watch.2 < WATCH_TTL);
-        self.heard.retain(|_, at| (now - *at).as_secs() < 600);
+        // A process has no name while it starts.
+        self.heard
+            .retain(|name, at| !name.is_empty() && (now - *at).as_secs() < 600);
         self.heard.insert(report.gateway, now);
-        for request in report.kept {
-            let severity = Severity::of(request.status, &request.cause);
+        for (severity, request) in report.kept {
             self.kept[severity as usize].truncate(KEPT_MAX - 1);
             self.kept[severity as usize].push_front(request);
         }
@@ -179,6 +158,7 @@ impl TraceBoard {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::Severity;
 
     fn request(key: usize, status: u16) -> TracedRequest {
         let mut request = TracedRequest {
@@ -222,8 +202,10 @@ mod tests {
             );
         }
         let mut report = ReportTraceRequest::default();
-        report.kept.push(request(0, 503));
-        report.kept.extend((0..3_000).map(|key| request(key, 403)));
+        report.kept.push((Severity::Failed, request(0, 503)));
+        report
+            .kept
+            .extend((0..3_000).map(|key| (Severity::Refused, request(key, 403))));
         assert!(board.report(report, now + WATCH_TTL).is_empty());
         let page = board.read(&TraceQuery::default(), now + WATCH_TTL);
         assert_eq!(

@@ -5,8 +5,7 @@ use crate::CatalogError;
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::Interrupted;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_wire::error::{CLOCK_AHEAD, DISKS_FULL};
-use ringfort_wire::timeline::Timeline;
+use ringfort_wire::timeline::{Obstacle, Timeline};
 
 /// Why an operation failed.
 #[derive(Clone, Debug)]
@@ -169,13 +168,8 @@ pub fn refusal(failure: &OperationError) -> S3Error {
 }
 
 /// Tells the client the cause, but none of the nodes' own words, which name addresses and paths.
-fn unavailable(why: &str, effect: &str) -> S3Error {
-    #[rustfmt::skip]
-    let known = [
-        CLOCK_AHEAD, DISKS_FULL, "concurrent writes kept winning", "the layout is changing", "the bucket has changed",
-        "the operation took too long", "the cluster has not formed yet", "the replicas refused the write",
-    ];
-    let message = match known.into_iter().find(|cause| why.contains(cause)) {
+fn unavailable(effect: &str) -> S3Error {
+    let message = match Timeline::current().and_then(|it| it.0.lock().obstacle) {
         Some(cause) => format!("The request failed because {cause}.{effect} Please try again."),
         None => format!("Not enough replicas answer.{effect} Please try again."),
     };
@@ -185,12 +179,13 @@ fn unavailable(why: &str, effect: &str) -> S3Error {
 /// On a 5xx, the write was applied either once or not at all. SDKs retry in both cases.
 fn write_refusal(error: &WriteError) -> S3Error {
     match error {
-        WriteError::NotEnoughReplicas(why) => unavailable(why, " Nothing was written."),
-        WriteError::OutcomeUnknown(why) => unavailable(why, " The write may have been applied."),
-        WriteError::Full => S3Error::with_message(
-            ErrorCode::SlowDown,
-            "The storage nodes' disks are full. Nothing was written.",
-        ),
+        WriteError::NotEnoughReplicas(_) => unavailable(" Nothing was written."),
+        WriteError::OutcomeUnknown(_) => unavailable(" The write may have been applied."),
+        WriteError::Full => {
+            Obstacle::DisksFull.record();
+            let message = "The storage nodes' disks are full. Nothing was written.";
+            S3Error::with_message(ErrorCode::SlowDown, message)
+        }
         WriteError::Conflict | WriteError::BucketChanged | WriteError::TooOld => {
             S3Error::slow_down(&error.to_string())
         }
@@ -201,7 +196,7 @@ fn write_refusal(error: &WriteError) -> S3Error {
 
 fn read_refusal(error: &ReadError) -> S3Error {
     match error {
-        ReadError::NotEnoughReplicas(why) => unavailable(why, ""),
+        ReadError::NotEnoughReplicas(_) => unavailable(""),
         ReadError::TierUnavailable(_) => S3Error::with_message(
             ErrorCode::ServiceUnavailable,
             "The store that holds this object's storage class does not answer. Please try again.",

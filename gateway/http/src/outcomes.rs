@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use ringfort_s3::error::ErrorCode;
 use ringfort_wire::message::{Failures, S3Report};
+use ringfort_wire::timeline::Obstacle;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ pub(crate) struct Outcome<'a> {
     pub(crate) status: u16,
     pub(crate) code: &'static str,
     pub(crate) cause: &'a str,
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 /// The recent results of a gateway.
@@ -44,12 +46,12 @@ impl Outcomes {
         };
         // A client can bring `SlowDown` and conflicts on itself, and a stranger may find a request that trips a bug.
         let is_throttled =
-            || it.code == ErrorCode::SlowDown.as_str() && !it.cause.contains("disks are full");
+            || it.code == ErrorCode::SlowDown.as_str() && it.obstacle != Some(Obstacle::DisksFull);
         match it.status {
             // No request waits to count its success.
             ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
             500 if it.is_signed => series.lock().fail(it.cause),
-            503 if !is_throttled() && !it.cause.contains("concurrent writes") => {
+            503 if !is_throttled() && it.obstacle != Some(Obstacle::Contention) => {
                 series.lock().fail(it.cause)
             }
             _ => {}
@@ -129,6 +131,7 @@ mod tests {
         status: 200,
         code: "",
         cause: "",
+        obstacle: None,
     };
     const FAILED: Outcome<'static> = Outcome { status: 503, ..OK };
 
@@ -143,24 +146,27 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_the_stores_own_failures_count() {
-        let conflict = ringfort_coordinator::WriteError::Conflict.to_string();
-        let full =
-            ringfort_catalog::failure::refusal(&ringfort_coordinator::WriteError::Full.into());
-        for (status, is_signed, code, cause, counts) in [
-            (403, true, "AccessDenied", "", false),
-            (501, true, "NotImplemented", "", false),
-            (503, true, "SlowDown", "", false),
-            (503, true, "ServiceUnavailable", &*conflict, false),
-            (500, false, "InternalError", "", false),
-            (500, true, "InternalError", "", true),
-            (503, false, "ServiceUnavailable", "", true),
-            (503, true, "SlowDown", &*full.message, true),
+        for (status, is_signed, code, obstacle, counts) in [
+            (403, true, "AccessDenied", None, false),
+            (501, true, "NotImplemented", None, false),
+            (503, true, "SlowDown", None, false),
+            (
+                503,
+                true,
+                "ServiceUnavailable",
+                Some(Obstacle::Contention),
+                false,
+            ),
+            (500, false, "InternalError", None, false),
+            (500, true, "InternalError", None, true),
+            (503, false, "ServiceUnavailable", None, true),
+            (503, true, "SlowDown", Some(Obstacle::DisksFull), true),
         ] {
             let request = Outcome {
                 status,
                 is_signed,
                 code,
-                cause,
+                obstacle,
                 ..OK
             };
             let fails = fails_after(&Outcomes::default(), 20, &[request, OK]).await;

@@ -12,8 +12,7 @@ use ringfort_ring::rate::{Meter, Rate, Turn};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_types::id::BucketId;
-use ringfort_wire::error::RATE_LIMITED;
-use ringfort_wire::timeline::Wait;
+use ringfort_wire::timeline::{Obstacle, Wait};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -197,9 +196,10 @@ impl RateLimits {
         let now = self.began.elapsed();
         if !flow.lock().enter(now, is_transfer, self.transfers_max) {
             metrics::rate_limited(kind, "refused");
+            Obstacle::RateLimit.record();
             return Err(S3Error::with_message(
                 ErrorCode::SlowDown,
-                format!("{RATE_LIMITED} the {name} has reached its limit."),
+                format!("Please reduce your request rate: the {name} has reached its limit."),
             ));
         }
         pace.0.push(Arc::new(AdmittedRequest {

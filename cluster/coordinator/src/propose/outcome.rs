@@ -9,8 +9,8 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::operations::OperationRecord;
 use ringfort_ring::register::proposer::{Outcome, Step};
-use ringfort_wire::error::{CLOCK_AHEAD, CallError, NodeErrorCode};
-use ringfort_wire::timeline::Wait;
+use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::timeline::{Obstacle, Wait};
 use std::time::Duration;
 
 /// How many attempts are remembered. There are more only if writers contend for a key.
@@ -88,7 +88,7 @@ impl<S: RegisterState> Round<'_, S> {
                 replaced: None,
             }),
             (_, _) => Err(WriteError::OutcomeUnknown(
-                "an earlier attempt may have been applied, but no record of it remains".to_owned(),
+                Obstacle::Contention.record() + ", and no record of an earlier attempt remains",
             )),
         }
     }
@@ -129,14 +129,16 @@ impl<S: RegisterState> Round<'_, S> {
             match refusal.reason {
                 Reason::Generation if has_left => {
                     return Some(WriteError::OutcomeUnknown(
-                        "the bucket has changed".to_owned(),
+                        Obstacle::Other("the bucket has changed").record(),
                     ));
                 }
                 Reason::Generation => return Some(WriteError::BucketChanged),
                 Reason::Bound => {
                     self.coordinator.note_bound(refusal.bound);
                     return Some(if has_left {
-                        WriteError::OutcomeUnknown("the operation took too long".to_owned())
+                        WriteError::OutcomeUnknown(
+                            Obstacle::Other("the operation took too long").record(),
+                        )
                     } else {
                         WriteError::TooOld
                     });
@@ -157,7 +159,7 @@ impl<S: RegisterState> Round<'_, S> {
             // refused by every member, none has accepted it and none will.
             let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
             return Some(if has_left && !is_definite {
-                WriteError::OutcomeUnknown(WriteError::Full.to_string())
+                WriteError::OutcomeUnknown(Obstacle::DisksFull.record())
             } else {
                 WriteError::Full
             });
@@ -199,22 +201,23 @@ impl<S: RegisterState> Round<'_, S> {
             why,
             is_full: reached.is_full(&self.place.rule),
             is_refused_by_all: reached.refused_accept == self.place.rule.members().len(),
-            reached: match why.map(|it| it.reason) {
-                Some(Reason::ClockAhead) => CLOCK_AHEAD.to_owned(),
-                _ if !reached.errors.is_empty() => reached.errors.join("; "),
-                Some(Reason::Promised) => "concurrent writes kept winning".to_owned(),
-                Some(Reason::Epoch) => "the layout is changing".to_owned(),
-                Some(reason) => format!("the replicas refused the write ({reason:?})"),
-                None => "no majority answered in time".to_owned(),
-            },
+            reached: reached.errors.join("; "),
         }
     }
 
     fn give_up(&mut self, failure: &AttemptError) -> WriteError {
+        let why = match failure.why.map(|it| it.reason) {
+            Some(Reason::ClockAhead) => Obstacle::ClockAhead.record(),
+            Some(Reason::Promised) => Obstacle::Contention.record(),
+            _ if !failure.reached.is_empty() => failure.reached.clone(),
+            Some(Reason::Epoch) => Obstacle::Other("the layout is changing").record(),
+            Some(_) => Obstacle::Other("the replicas refuse its timestamp").record(),
+            None => "no majority answered in time".to_owned(),
+        };
         match self.proposer.give_up() {
-            Ok(_) => WriteError::OutcomeUnknown(failure.reached.clone()),
+            Ok(_) => WriteError::OutcomeUnknown(why),
             Err(_) if failure.is_by_rival() => WriteError::Conflict,
-            Err(_) => WriteError::NotEnoughReplicas(failure.reached.clone()),
+            Err(_) => WriteError::NotEnoughReplicas(why),
         }
     }
 

@@ -80,9 +80,16 @@ pub struct TracePage {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReportTraceRequest {
     pub gateway: String,
-    /// Slow and failed requests.
-    pub kept: Vec<TracedRequest>,
+    pub kept: Vec<(Severity, TracedRequest)>,
     pub pages: Vec<(TraceQuery, TracePage)>,
+}
+
+/// Why a request is kept. Each has its own limits, so that strangers cannot crowd out failures.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Severity {
+    Failed,
+    Slow,
+    Refused,
 }
 
 /// The calls of one kind to one disk.

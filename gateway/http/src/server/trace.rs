@@ -5,9 +5,8 @@ use crate::outcomes::Outcome;
 use crate::state::Gateway;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::message::{TraceTotals, TracedRequest};
-use ringfort_wire::timeline::{WaitGuard, micros};
-use ringfort_wire::trace::Severity;
+use ringfort_wire::message::{Severity, TraceTotals, TracedRequest};
+use ringfort_wire::timeline::{Obstacle, WaitGuard, micros};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -40,22 +39,30 @@ impl RequestLog {
         let round = coordinator.tracer().round.load(Relaxed);
         if round.wrapping_sub(*self.traced_round.get_or_insert(round)) >= 3 {
             self.traced_round = Some(round);
-            self.trace(coordinator, self.describe(coordinator, 0), false);
+            self.trace(coordinator, self.describe(coordinator, 0), None);
         }
     }
 
     pub(super) fn trace_end(&mut self, gateway: &Gateway) {
         let coordinator = gateway.coordinator();
-        let (tracer, cause) = (coordinator.tracer(), self.timeline.0.lock().cause.clone());
+        let (tracer, timings) = (coordinator.tracer(), self.timeline.0.lock());
+        let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
+        drop(timings);
         // A second, and another for each 20 MB.
         let is_slow = micros(self.took()) >= 1_000_000 + self.bytes / 20;
-        let severity = Severity::of(self.status, cause.as_deref().unwrap_or(""));
+        let severity = match (self.status, &cause) {
+            _ if obstacle == Some(Obstacle::RateLimit) => Severity::Refused,
+            (500 | 503, _) | (_, Some(_)) => Severity::Failed,
+            (400.., _) => Severity::Refused,
+            _ => Severity::Slow,
+        };
         let is_cut = self.status < 400 && cause.is_some() && self.method.is_safe();
         gateway.outcomes.record(Outcome {
             is_write: !self.method.is_safe(),
             is_signed: self.signer.is_some(),
             status: if is_cut { 500 } else { self.status },
             code: self.code,
+            obstacle,
             cause: cause.as_deref().unwrap_or(self.code),
         });
         let rank = match is_slow || severity != Severity::Slow {
@@ -78,16 +85,16 @@ impl RequestLog {
                 "a request {}", if severity == Severity::Failed { "failed" } else { "was slow" }
             );
         }
-        self.trace(coordinator, request, is_kept);
+        self.trace(coordinator, request, is_kept.then_some(severity));
     }
 
-    fn trace(&mut self, coordinator: &Coordinator, request: TracedRequest, is_kept: bool) {
+    fn trace(&mut self, coordinator: &Coordinator, request: TracedRequest, kept: Option<Severity>) {
         let mut added = request.totals.clone();
         added.combine(&self.traced, u64::saturating_sub);
         if request.status == 0 {
             self.traced = request.totals.clone();
         }
-        coordinator.tracer().record(request, &added, is_kept);
+        coordinator.tracer().record(request, &added, kept);
     }
 
     fn describe(&self, coordinator: &Coordinator, status: u16) -> TracedRequest {
