@@ -2,7 +2,7 @@
 
 use crate::Gateway;
 use crate::outcomes::Series;
-use ringfort_catalog::CatalogError;
+use ringfort_catalog::CatalogError::{Busy, Write};
 use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::transport::BoxFuture;
@@ -80,7 +80,7 @@ impl Gateway {
                 let leaves =
                     outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
                 let why =
-                    "this gateway fails its probe, and another one passes: run `ringfort doctor`";
+                    "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
                 sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
                 continue;
@@ -120,8 +120,7 @@ impl Gateway {
             Ok(
                 Ok(())
                 | Err(
-                    CatalogError::Busy
-                    | CatalogError::Write(WriteError::Conflict | WriteError::Full),
+                    Busy | Write(WriteError::Conflict | WriteError::Full),
                 ),
             ) => Ok(()),
             Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
@@ -136,9 +135,8 @@ impl Gateway {
         all.retain(|it| it.age_s <= JOB_REPORT_EVERY.as_secs());
         all.into_iter().any(|it| {
             let is_better = !can_read || (is_ahead && it.report.clock_ahead_ms == 0);
-            it.report
-                .s3
-                .is_some_and(|s3| s3.has_passed && (is_better || s3.has_written))
+            let s3 = it.report.s3.unwrap_or_default();
+            s3.has_passed && (is_better || s3.has_written)
         })
     }
 }

@@ -53,16 +53,13 @@ fn is_valid(pair: &Pair, now_s: u64) -> bool {
 }
 
 async fn ask_port(address: SocketAddr, tls: Option<Arc<Served>>, now_s: u64) -> io::Result<()> {
-    let hosts: Vec<IpAddr> = match address.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => vec![Ipv4Addr::LOCALHOST.into()],
-        // A container may listen on both families, and have no IPv6 address.
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
-            vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()]
-        }
-        host => vec![host],
+    // A container may listen on both families, and have no IPv6 address.
+    let hosts: [IpAddr; 2] = [Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
+    let loopback = hosts.map(|host| SocketAddr::new(host, address.port()));
+    let stream = match address.ip().is_unspecified() {
+        true => TcpStream::connect(&loopback[usize::from(address.is_ipv4())..]).await?,
+        false => TcpStream::connect(address).await?,
     };
-    let addresses = Vec::from_iter(hosts.iter().map(|it| SocketAddr::new(*it, address.port())));
-    let stream = TcpStream::connect(&addresses[..]).await?;
     let Some(tls) = tls else {
         return ask(stream).await;
     };

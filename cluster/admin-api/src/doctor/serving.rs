@@ -2,7 +2,7 @@
 
 use super::processes::{SILENT_AFTER_S, running};
 use super::{conclude, problem};
-use crate::claim::{Claim, ClaimKind};
+use crate::claim::{Claim, ClaimKind::Serving};
 use crate::figures::{moment, span};
 use crate::finding::FindingCode::{ClockWrong, ProbeFailing, RequestsFailing, S3NotServed};
 use crate::health::{Diagnosis, Finding};
@@ -34,27 +34,20 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         if let Some(it) = &s3.probes {
             let (age, cause) = (span(it.since_s), &it.cause);
             let what = format!("S3 has not worked at {name} for {age}: {cause}.");
-            let remedy = format!(
-                "Read the log of {name}, and check its network. If that shows nothing, restart it."
-            );
+            let remedy = "Read its log, and check its network. If that shows nothing, restart it.";
             findings.push(problem(ProbeFailing, name, what, remedy).passing());
         }
         let kinds = [("Reads", &s3.reads), ("Writes", &s3.writes)];
         let said = kinds.into_iter().filter_map(|(kind, failures)| {
             let it = failures.as_ref()?;
-            let (failed, all, age) = (
-                it.failed,
-                it.failed.saturating_add(it.succeeded),
-                span(it.since_s),
-            );
+            let (failed, age) = (it.failed, span(it.since_s));
+            let all = failed.saturating_add(it.succeeded);
             let cause = it.cause.trim_end_matches('.');
             Some(format!(
                 "{kind} fail at {name}: {failed} of {all} in the last {age} ({cause})."
             ))
         });
-        let remedy = format!(
-            "Remove that cause; the log of {name} names the requests. This clears within a minute of the last failure."
-        );
+        let remedy = "Remove that cause; `ringfort trace` shows the requests. This clears within a minute of the last failure.";
         let what = said.reduce(|reads, writes| format!("{reads} {writes}"));
         findings.extend(what.map(|what| problem(RequestsFailing, name, what, remedy)));
     }
@@ -84,14 +77,14 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
                 "{count} of {count} S3 ports pass their probes, and no requests keep failing. All partitions have a quorum."
             );
             return vec![Claim::confirmed(
-                ClaimKind::Serving,
+Serving,
                 "",
                 evidence,
                 status.at_ms,
             )];
         }
     };
-    vec![Claim::unknown(ClaimKind::Serving, "", why, None, false)]
+    vec![Claim::unknown(Serving, "", why, None, false)]
 }
 
 /// Adds what only the caller can see: a store whose clocks agree with each other, and not with the rest of the world.
@@ -103,10 +96,9 @@ pub fn with_own_clock(mut report: Diagnosis, now_ms: u64) -> Diagnosis {
     }
     let (there, here) = (moment(report.at_ms), moment(now_ms));
     let what = format!(
-        "The store's clock shows {there}, but this machine's shows {here}: requests from here get 403."
+        "The store's clock shows {there}, but this machine's shows {here}."
     );
-    report
-        .findings
-        .push(problem(ClockWrong, "", what, SET_THE_CLOCK));
+    let finding = problem(ClockWrong, "", what, SET_THE_CLOCK).risking("Requests get 403.");
+    report.findings.push(finding);
     conclude(report)
 }
