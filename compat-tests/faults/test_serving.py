@@ -145,7 +145,6 @@ def test_a_stopped_gateway_is_not_missed_but_s3_is(pair: Cluster) -> None:
 def test_a_removed_node_that_starts_again_is_a_problem(pair: Cluster) -> None:
     node = pair.join_node("n2")
     pair.wait_node_ready(1)
-    pair.admin("layout", "apply", "--yes", "--drain", "n2", "--wait")
     pair.admin("layout", "apply", "--yes", "--remove", "n2")
     await_served(pair)
     node.terminate()

@@ -308,7 +308,7 @@ findings! {
     NodeInMaintenance = "node-in-maintenance", Cluster, [Named(QUORUM)], "When you have finished, run `ringfort layout apply --in`.";
     /// A node answers this process, but not other nodes.
     NodeMissed = "node-missed", Cluster, [Any(&[NodeCutOff])], "Check the network between the nodes.";
-    /// A node of the control set answers, but cannot call most of the others.
+    /// A node answers, but cannot call most of the others.
     NodeCutOff = "node-cut-off", Cluster, [], "Check its firewall and its name servers.";
     /// A node was started again after its removal.
     RemovedNodeRunning = "removed-node-running", Cluster, [], "Stop it. To use it again, empty its folders and join with a new token.";

@@ -18,7 +18,9 @@ impl Coordinator {
     /// The health of this process.
     #[must_use]
     pub fn process_report(&self) -> ProcessReport {
+        let unheard = self.silences().into_iter().filter(|(_, ms)| *ms > 3_000);
         let mut report = ProcessReport {
+            unheard: unheard.map(|(node, _)| node).collect(),
             clock_ahead_ms: self.clock_ahead_ms().unwrap_or(0),
             failing_jobs: self.jobs().failing(),
             latencies: self.disk_latencies(),

@@ -79,8 +79,7 @@ impl Gateway {
                 outcomes.probes.lock().fail(&why);
                 let leaves =
                     outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
-                let why =
-                    "this gateway fails its probe: run `ringfort doctor`";
+                let why = "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
                 sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
                 continue;
@@ -117,12 +116,7 @@ impl Gateway {
         let verb = if writes { "write" } else { "read" };
         match timeout(WITHIN, self.catalog().probe(writes)).await {
             // These say nothing about this gateway.
-            Ok(
-                Ok(())
-                | Err(
-                    Busy | Write(WriteError::Conflict | WriteError::Full),
-                ),
-            ) => Ok(()),
+            Ok(Ok(()) | Err(Busy | Write(WriteError::Conflict | WriteError::Full))) => Ok(()),
             Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
             Err(_) => Err(format!("it cannot {verb} within {WITHIN:?}")),
         }

@@ -7,15 +7,15 @@ use ringfort_admin_api::layout::standing_name;
 use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
-use ringfort_ring::id::NodeId;
+use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use ringfort_ring::level::Level;
 use ringfort_ring::recover::begins_empty;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
-    ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest,
-    NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ReleasesRequest,
+    ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest, DiskFault,
+    NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ProcessState, ReleasesRequest,
 };
 use ringfort_wire::release::obstacles;
 use std::collections::BTreeMap;
@@ -29,6 +29,8 @@ pub(crate) struct Gathered {
     measured: BTreeMap<NodeId, Measured>,
     seen: Option<(NodeId, ClusterHealth)>,
     cut_off: Vec<NodeId>,
+    processes: Vec<ProcessState>,
+    faults: BTreeMap<(NodeId, DiskId), DiskFault>,
     answering: Vec<NodeId>,
     standings: BTreeMap<NodeId, ControlStandingReply>,
 }
@@ -74,10 +76,11 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
             .await;
         Some((node.id, reply.ok()?))
     });
-    let (measured, seen, standings) = tokio::join!(
+    let (measured, seen, standings, (processes, faults)) = tokio::join!(
         futures_util::future::join_all(measured),
         futures_util::future::join_all(seen),
-        futures_util::future::join_all(standings)
+        futures_util::future::join_all(standings),
+        coordinator.process_reports()
     );
     let standings: BTreeMap<_, _> = standings.into_iter().flatten().collect();
     let decides = |node: &NodeId| {
@@ -93,15 +96,21 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
         .filter_map(|(node, reply)| Some((node, reply.ok()?.seen?)));
     let measured: BTreeMap<_, _> = measured.into_iter().flatten().collect();
     let reaches_most = is_majority(layout, |node| measured.contains_key(&node));
-    let (mut cut_off, others): (Vec<_>, Vec<_>) =
-        seen.partition(|(_, view)| reaches_most && !sees_most(layout, view));
-    for (_, view) in &mut cut_off {
+    let hears_most = |it: &ProcessState| is_majority(layout, |id| !it.report.unheard.contains(&id));
+    let deaf = processes
+        .iter()
+        .filter(|it| reaches_most && !hears_most(it));
+    let cut_off: Vec<_> = deaf.flat_map(|it| it.report.nodes.clone()).collect();
+    let (mut doubted, others): (Vec<_>, Vec<_>) = seen.partition(|it| cut_off.contains(&it.0));
+    for (_, view) in &mut doubted {
         view.replication.without_quorum = 0;
     }
     Gathered {
         measured,
-        cut_off: cut_off.iter().map(|(node, _)| *node).collect(),
-        seen: freshest(others).or_else(|| freshest(cut_off)),
+        seen: freshest(others).or_else(|| freshest(doubted)),
+        cut_off,
+        processes,
+        faults,
         answering,
         standings,
     }
@@ -112,16 +121,6 @@ fn is_majority(layout: &Layout, holds: impl Fn(NodeId) -> bool) -> bool {
     let nodes = layout.nodes.iter();
     let nodes = nodes.filter(|it| it.standing != NodeStanding::Out);
     2 * nodes.clone().filter(|it| holds(it.id)).count() > nodes.count()
-}
-
-fn sees_most(layout: &Layout, view: &ClusterHealth) -> bool {
-    let is_away = |it| matches!(it, NodeCondition::Down | NodeCondition::Suspect);
-    is_majority(layout, |node| {
-        !view
-            .nodes
-            .iter()
-            .any(|it| it.node == node && is_away(it.condition))
-    })
 }
 
 /// The view of the first conductor that is not stale. That is the acting one, if it is up.
@@ -147,6 +146,17 @@ impl Gathered {
         for node in &mut status.nodes {
             if let Some(entry) = nodes.get(&node.id) {
                 self.add_to_node(node, entry, &disks);
+                for disk in node
+                    .disks
+                    .iter_mut()
+                    .filter(|it| it.writes_closed.is_some())
+                {
+                    use DiskFault::{Failed, NotMounted, Unresponsive};
+                    let id = DiskId::parse(&disk.id).unwrap_or_default();
+                    disk.fault = self.faults.get(&(entry.id, id)).copied();
+                    disk.must_be_kept = status.partitions.without_quorum > 0
+                        || !matches!(disk.fault, None | Some(Failed | NotMounted | Unresponsive));
+                }
             }
             for disk in node.disks.iter_mut().filter(|disk| disk.standing == "out") {
                 let class = disks
@@ -163,6 +173,7 @@ impl Gathered {
             lost: self.standing_so(layout, |standing| standing.is_lost),
             recovering: self.standing_so(layout, |standing| standing.taken.is_some()),
         };
+        status.processes.clone_from(&self.processes);
         status.cut_off = self.cut_off.iter().map(name).collect();
         status.bad_disks = bad_disks(&status.nodes);
         let is_new = status.is_new();
@@ -355,7 +366,7 @@ pub(crate) fn hints_waiting(coordinator: &Coordinator, replication: &mut Replica
 mod tests {
     use super::*;
     use ringfort_ring::assign::first_layout;
-    use ringfort_ring::id::{ClusterId, DiskId};
+    use ringfort_ring::id::ClusterId;
     use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
     use ringfort_wire::message::NodeWatch;
 
@@ -417,6 +428,8 @@ mod tests {
             measured: BTreeMap::new(),
             seen: Some((node(1), health)),
             cut_off: Vec::new(),
+            processes: Vec::new(),
+            faults: BTreeMap::new(),
             answering: Vec::new(),
             standings: BTreeMap::new(),
         };

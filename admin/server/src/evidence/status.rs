@@ -11,7 +11,7 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
-    DiskFault, DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
+    DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,6 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 imports,
                 clones,
                 backlogs,
-                (processes, faults),
             ) = tokio::join!(
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
@@ -75,24 +74,11 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 imports::for_status(state),
                 crate::clones::for_status(state),
                 Backlogs::gather(coordinator, &layout),
-                coordinator.process_reports(),
             );
             let mut status = of_layout(&layout, replies);
             for disk in status.nodes.iter_mut().flat_map(|node| &mut node.disks) {
                 disk.scrub = scrubs.get(&disk.id).cloned();
             }
-            for ((node, disk), fault) in faults {
-                let (node, disk) = (node.to_string(), disk.to_string());
-                let nodes = status.nodes.iter_mut().filter(|it| it.id == node);
-                let disks = nodes.flat_map(|it| &mut it.disks);
-                for it in disks.filter(|it| it.id == disk && it.writes_closed.is_some()) {
-                    use DiskFault::{Failed, NotMounted, Unresponsive};
-                    it.fault = Some(fault);
-                    it.must_be_kept = status.partitions.without_quorum > 0
-                        || !matches!(fault, Failed | NotMounted | Unresponsive);
-                }
-            }
-            status.processes = processes;
             add_garbage(&mut status, garbage);
             backlogs.add_to(&mut status);
             status.replication.paused_moves = paused_moves;

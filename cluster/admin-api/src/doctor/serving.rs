@@ -76,12 +76,7 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
             let evidence = format!(
                 "{count} of {count} S3 ports pass their probes, and no requests keep failing. All partitions have a quorum."
             );
-            return vec![Claim::confirmed(
-Serving,
-                "",
-                evidence,
-                status.at_ms,
-            )];
+            return vec![Claim::confirmed(Serving, "", evidence, status.at_ms)];
         }
     };
     vec![Claim::unknown(Serving, "", why, None, false)]
@@ -95,9 +90,7 @@ pub fn with_own_clock(mut report: Diagnosis, now_ms: u64) -> Diagnosis {
         return report;
     }
     let (there, here) = (moment(report.at_ms), moment(now_ms));
-    let what = format!(
-        "The store's clock shows {there}, but this machine's shows {here}."
-    );
+    let what = format!("The store's clock shows {there}, but this machine's shows {here}.");
     let finding = problem(ClockWrong, "", what, SET_THE_CLOCK).risking("Requests get 403.");
     report.findings.push(finding);
     conclude(report)

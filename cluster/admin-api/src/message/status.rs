@@ -120,7 +120,7 @@ pub struct ClusterStatus {
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,
-    /// The nodes of the control set that miss most nodes, although this process reaches most.
+    /// The nodes that miss most nodes, although this process reaches most.
     #[serde(skip)]
     pub cut_off: Vec<String>,
     /// What each process has reported about itself. Older releases report nothing.

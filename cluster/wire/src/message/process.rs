@@ -52,6 +52,8 @@ pub struct ProcessReport {
     pub arrival: Option<String>,
     /// How far its clock is ahead of most replicas' clocks; 0 if they agree, or do not say.
     pub clock_ahead_ms: i64,
+    /// The nodes that have not answered it for seconds.
+    pub unheard: Vec<NodeId>,
     /// Whether its clock shows a time before this release.
     pub is_clock_unset: bool,
     /// Unless all its TLS certificates are good for weeks: whether the worst is valid now, and its end in seconds since 1970.

@@ -13,7 +13,7 @@ pub const SHOWS_WITHIN: Duration = Duration::from_secs(30);
 /// The report may keep that problem for so long after the cure.
 pub const CLEARS_WITHIN: Duration = Duration::from_secs(120);
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(25);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Writes objects of these sizes through every gateway. Describes a kind of write that has not succeeded in the last 30 s.

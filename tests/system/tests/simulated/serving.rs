@@ -77,7 +77,7 @@ fn a_conductor_that_cannot_call_out_is_not_believed() {
         sleep(Duration::from_secs(10)).await;
         let report = checker.report().await.unwrap();
         let found = causes(&report);
-        assert!(found.contains(&"node-cut-off"), "{:#?}", report.findings);
+        assert_eq!(found, ["node-cut-off"], "{:#?}", report.findings);
         assert!(
             !format!("{report:?}").contains("unsafe-recover"),
             "{found:?}"

@@ -52,7 +52,8 @@ impl Cluster {
                     && (failure.is_some() || !has("partitions-without-quorum"))
             }
         };
-        let is_named = nemeses.iter().filter_map(|it| it.finding()).all(has);
+        let has_one = |code: &str| problems.iter().filter(|it| it.code == code).count() == 1;
+        let is_named = nemeses.iter().filter_map(|it| it.finding()).all(has_one);
         (is_right && is_named).then_some(()).ok_or(said)
     }
 

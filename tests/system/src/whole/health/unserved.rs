@@ -57,6 +57,10 @@ impl Unserved {
             return Err(format!("{why}, but the report says {}", summary(&report)));
         }
         if last > 0 && failure.is_some() {
+            if self == Self::ClockAhead {
+                // The probe writes only after a client's write has failed, which takes 20 s.
+                tokio::time::sleep(SHOWS_WITHIN * 2 / 3).await;
+            }
             cluster.gateways.check_ready(0).await?;
             let ready = cluster.gateways.check_ready(last).await;
             if ready.is_ok() == matches!(self, Self::ClockAhead | Self::CutOff) {
