@@ -55,7 +55,7 @@ pub struct Timeline(pub Arc<Mutex<Timings>>);
 #[derive(Default)]
 pub struct Timings {
     waiting: [u32; 7],
-    waited: [Duration; 7],
+    pub waited: [Duration; 7],
     since: Option<Instant>,
     /// The sum of its calls to disks, which may overlap.
     pub called: Duration,

@@ -23,6 +23,8 @@ pub(crate) struct Outcome<'a> {
     pub(crate) status: u16,
     pub(crate) code: &'static str,
     pub(crate) cause: &'a str,
+    /// How long the store kept the client waiting.
+    pub(crate) held: Duration,
     pub(crate) obstacle: Option<Obstacle>,
 }
 
@@ -50,9 +52,9 @@ impl Outcomes {
         match it.status {
             // No request waits to count its success.
             ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
-            500 if it.is_signed => series.lock().fail(it.cause),
+            500 if it.is_signed => series.lock().fail(it.cause, it.held),
             503 if !is_throttled() && it.obstacle != Some(Obstacle::Contention) => {
-                series.lock().fail(it.cause)
+                series.lock().fail(it.cause, it.held)
             }
             _ => {}
         }
@@ -76,6 +78,8 @@ pub(crate) struct Series {
     /// The first failure, and the last.
     span: Option<(Instant, Instant)>,
     succeeded_at: Option<Instant>,
+    /// The longest wait for one of them. A client whose requests time out fails only rarely.
+    held: Duration,
     failures: Failures,
 }
 
@@ -85,11 +89,12 @@ impl Series {
         self.failures.succeeded += 1;
     }
 
-    pub(crate) fn fail(&mut self, cause: &str) {
+    pub(crate) fn fail(&mut self, cause: &str, held: Duration) {
         let (now, ongoing) = (Instant::now(), self.ongoing());
         if ongoing.is_none() {
-            self.failures = Failures::default();
+            *self = Self::default();
         }
+        self.held = held.clamp(self.held, 2 * LASTS);
         (self.span, self.succeeded_at) = (Some((ongoing.map_or(now, |it| it.0), now)), None);
         self.failures.failed += 1;
         self.failures.cause = cause.chars().take(CAUSE_MAX_CHARS).collect();
@@ -102,20 +107,19 @@ impl Series {
 
     fn ongoing(&self) -> Option<(Instant, Instant)> {
         let pause = self.succeeded_at.map_or(FORGOTTEN_AFTER, |_| CURED_AFTER);
-        self.span.filter(|it| it.1.elapsed() < pause)
+        self.span.filter(|it| it.1.elapsed() < pause + self.held)
     }
 
     fn is_well(&self) -> bool {
-        self.ongoing().is_none()
-            && self
-                .succeeded_at
-                .is_some_and(|at| at.elapsed() < FORGOTTEN_AFTER)
+        let is_recent = |at: Instant| at.elapsed() < FORGOTTEN_AFTER;
+        self.ongoing().is_none() && self.succeeded_at.is_some_and(is_recent)
     }
 
     fn lasting(&self) -> Option<Failures> {
         let (first, last) = self.ongoing()?;
-        (self.failures.failed >= FAILURES_MIN && last - first >= LASTS).then(|| Failures {
-            since_s: first.elapsed().as_secs(),
+        let is_serious = self.failures.failed >= FAILURES_MIN || self.held >= LASTS / 2;
+        (is_serious && last - first + self.held >= LASTS).then(|| Failures {
+            since_s: (first.elapsed() + self.held).as_secs(),
             ..self.failures.clone()
         })
     }
@@ -131,6 +135,7 @@ mod tests {
         status: 200,
         code: "",
         cause: "",
+        held: Duration::ZERO,
         obstacle: None,
     };
     const FAILED: Outcome<'static> = Outcome { status: 503, ..OK };
@@ -172,6 +177,14 @@ mod tests {
             let fails = fails_after(&Outcomes::default(), 20, &[request, OK]).await;
             assert_eq!(fails, counts, "{status} {code}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_times_out_shows_until_its_retry_has_ended() {
+        let (outcomes, held) = (Outcomes::default(), Duration::from_secs(20));
+        outcomes.record(Outcome { held, ..FAILED });
+        assert!(fails_after(&outcomes, 31, &[OK]).await);
+        assert!(!fails_after(&outcomes, 1, &[OK]).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -76,7 +76,7 @@ impl Gateway {
                 read => read,
             };
             if let Err(why) = result {
-                outcomes.probes.lock().fail(&why);
+                outcomes.probes.lock().fail(&why, Duration::ZERO);
                 let leaves =
                     outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
                 let why = "this gateway fails its probe: run `ringfort doctor`";

@@ -47,7 +47,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "{kind} fail at {name}: {failed} of {all} in the last {age} ({cause})."
             ))
         });
-        let remedy = "Remove that cause; `ringfort trace` shows the requests. This clears within a minute of the last failure.";
+        let remedy = "Remove that cause; `ringfort trace` shows the requests. This clears within 90 s of the last failure.";
         let what = said.reduce(|reads, writes| format!("{reads} {writes}"));
         findings.extend(what.map(|what| problem(RequestsFailing, name, what, remedy)));
     }

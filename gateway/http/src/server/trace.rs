@@ -6,7 +6,7 @@ use crate::state::Gateway;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{Severity, TraceTotals, TracedRequest};
-use ringfort_wire::timeline::{Obstacle, WaitGuard, micros};
+use ringfort_wire::timeline::{Obstacle, Wait, WaitGuard, micros};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -47,6 +47,7 @@ impl RequestLog {
         let coordinator = gateway.coordinator();
         let (tracer, timings) = (coordinator.tracer(), self.timeline.0.lock());
         let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
+        let own = timings.waited[Wait::Client as usize] + timings.waited[Wait::RateLimit as usize];
         drop(timings);
         // A second, and another for each 20 MB.
         let is_slow = micros(self.took()) >= 1_000_000 + self.bytes / 20;
@@ -63,6 +64,7 @@ impl RequestLog {
             status: if is_cut { 500 } else { self.status },
             code: self.code,
             obstacle,
+            held: self.took().saturating_sub(own),
             cause: cause.as_deref().unwrap_or(self.code),
         });
         let rank = match is_slow || severity != Severity::Slow {
