@@ -329,7 +329,7 @@ def test_a_cluster_comes_back_without_its_system_disks(tmp_path: Path) -> None:
 def test_a_key_that_was_perhaps_deleted_waits_for_the_printed_command(tmp_path: Path) -> None:
     with filled_cluster(tmp_path, 3, RINGFORT_GC_INTERVAL="1s", RINGFORT_TOMBSTONE_AGE="1s") as (cluster, s3):
         at = ("--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token)
-        key = cluster.admin("key", "create", "--name", "old", "--role", "read-only")["access_key_id"]
+        key = cluster.admin("key", "create", "--name", "old", "--role", "read-only")["access_key"]
         cluster.wait_converged()
         first, *others = cluster.nodes
         first.terminate()

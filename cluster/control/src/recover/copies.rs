@@ -5,12 +5,19 @@ use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::recover::Loss;
-use ringfort_wire::message::{SurveyCopyReply, SurveyCopyRequest};
+use ringfort_wire::message::{DiskFault, ListProcessesRequest, SurveyCopyReply, SurveyCopyRequest};
 use std::collections::BTreeMap;
 
 pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
 
 impl Recoverer {
+    /// Whether `cluster restore` has marked any disk, even one that is still being opened.
+    pub(super) async fn is_any_marked(&self, left: &[NodeId]) -> bool {
+        let asked = Vec::from_iter(left.iter().map(|it| self.ask(*it, ListProcessesRequest {})));
+        let replies = join_all(asked).await.into_iter().flatten();
+        (replies.flat_map(|it| it.faults)).any(|(_, fault)| fault == DiskFault::Restored)
+    }
+
     /// The disks that answer, of the nodes that are left.
     pub(super) async fn copies(&self, base: &Layout, left: &[NodeId]) -> Copies {
         let all = &Vec::from_iter((0..base.partition_count()).map(PartitionId));

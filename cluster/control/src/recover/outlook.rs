@@ -62,11 +62,11 @@ impl Recoverer {
                 )
             }));
         }
-        let copies = match wanted.is_restore || standings.values().any(|it| it.is_lost) {
+        let copies = match wanted.is_restore {
             true => self.copies(&base, &left).await,
             false => Copies::new(),
         };
-        let is_pending = !is_by_control && copies.values().any(|it| it.mark.is_pending);
+        let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
             obstacles.extend(unready(&base, &loss, &copies));
             if base.level < LEVEL && !wanted.raises_level {
@@ -75,7 +75,7 @@ impl Recoverer {
                      unsafe-recover --restored --raise-level`"
                 ));
             }
-        } else if is_pending {
+        } else if has_lost_control && self.is_any_marked(&left).await {
             obstacles.push("some disks are restored copies: add --restored".to_owned());
         }
         let resumed = begun

@@ -8,6 +8,7 @@ use crate::folders::{Held, forget_new_disk, look_into, says_new};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
 use parking_lot::Mutex;
+use ringfort_control::disk_layout::is_pending;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
@@ -36,6 +37,7 @@ pub(super) struct Slot {
     folder: PathBuf,
     /// Known before opening finishes, if the folder already held a disk.
     id: OnceLock<DiskId>,
+    is_restored: OnceLock<bool>,
     disk: OnceLock<DiskReplica>,
     /// Why the last attempt failed.
     failure: Mutex<Option<NodeStartError>>,
@@ -81,6 +83,7 @@ impl Slot {
         let hang = self.watchdog.condition().reason();
         let fault = match (&hang, self.failure(), self.id.get()) {
             (Some(_), ..) => DiskFault::Unresponsive,
+            (_, None, _) if self.is_restored.get() == Some(&true) => DiskFault::Restored,
             (_, None, _) => DiskFault::Opening,
             (_, Some(NodeStartError::IndexAway(_)), _) => DiskFault::IndexAway,
             (_, Some(NodeStartError::Folder { .. }), None) => DiskFault::NotMounted,
@@ -128,6 +131,7 @@ impl Disks {
         let slots = config.disks.iter().map(|folder| Slot {
             folder: folder.clone(),
             id: OnceLock::new(),
+            is_restored: OnceLock::new(),
             disk: OnceLock::new(),
             failure: Mutex::default(),
             watchdog: Watchdog::new(config.engine.hung_after),
@@ -409,6 +413,7 @@ impl Opener {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
                 // An earlier attempt may have set it.
                 let _ = slot.id.set(id);
+                let _ = slot.is_restored.set(is_pending(folder).unwrap_or(false));
                 if cluster != config.cluster {
                     return Err(other_cluster(cluster));
                 }

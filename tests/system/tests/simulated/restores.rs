@@ -22,6 +22,8 @@ use ringfort_tests::whole::restore::{
 };
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::BucketId;
+use ringfort_types::manifest::KeyState;
+use std::ops::Bound;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -97,10 +99,27 @@ async fn weigh(cluster: &Cluster, machines: &[usize], bytes: u64) {
     await_rest(cluster, false).await.unwrap();
 }
 
+async fn until(is_so: impl Fn() -> bool) {
+    for _ in 0..200 {
+        if is_so() {
+            return;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    panic!("it never came about");
+}
+
+/// Waits until the first three disks have no tombstone in these buckets: the catalog's, and `plain`.
 async fn drop_tombstones(cluster: &Cluster) {
-    await_rest(cluster, false).await.unwrap();
-    cluster.set_clocks(120_000);
-    sleep(Duration::from_secs(12)).await;
+    let plain = catalog(cluster).require_bucket("plain").await.unwrap().reference.id;
+    let is_clean = |machine, bucket| {
+        let rows = engine(cluster, machine).scan_objects(bucket, Bound::Unbounded, 1_000);
+        rows.unwrap().iter().all(|(_, row)| !KeyState::decode(&row.state).unwrap().is_tombstone())
+    };
+    sleep(Duration::from_secs(1)).await;
+    // A key remembers its uploads for days.
+    cluster.set_clocks(8 * 86_400_000);
+    until(|| (0..3).all(|it| is_clean(it, plain) && is_clean(it, BucketId::SYSTEM))).await;
 }
 
 #[test]
@@ -161,9 +180,8 @@ fn a_move_between_the_copies_hides_nothing() {
             cluster.world.network.mend();
             await_service(&cluster).await.unwrap();
             assert_eq!(served(&cluster).await, before);
-            sleep(Duration::from_secs(35)).await;
-            let left = engine(&cluster, 1).stats();
-            assert_eq!((left.rows, left.chunks), (0, 0));
+            let former = engine(&cluster, 1);
+            until(|| former.stats().rows + former.stats().chunks == 0).await;
         });
     }
 }
