@@ -453,7 +453,7 @@ impl Layout {
         (ids(&self.control), ids(&self.control_before))
     }
 
-    fn replicas_of(&self, members: &[Member]) -> Vec<Replica> {
+    pub fn replicas_of(&self, members: &[Member]) -> Vec<Replica> {
         members
             .iter()
             .filter_map(|member| {

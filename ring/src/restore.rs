@@ -45,9 +45,7 @@ pub fn restore(
     let mut recovery = recover(layout, era, loss, control)?;
     let next = &mut recovery.layout;
     next.level = next.level.max(LEVEL);
-    for disk in &mut next.disks {
-        disk.boot = None;
-    }
+    next.disks.iter_mut().for_each(|disk| disk.boot = None);
     let is_left = |member: &Member| !loss.takes_disk(layout, member.disk);
     for (partition, row) in (0..).map(PartitionId).zip(&mut next.rows) {
         let mut members = row.deciders().to_vec();

@@ -205,7 +205,7 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     use FindingCode::*;
     const STUCK: [FindingCode; 3] = [ControlLost, ControlWithoutMajority, PartitionsWithoutQuorum];
-    let begin = "Run `ringfort cluster restore` on every stopped node, start them all, and run `ringfort unsafe-recover --restored`.";
+    let begin = "Run `ringfort unsafe-recover --restored`, once every node has had its `cluster restore` and runs again.";
     let wait = "Keep all nodes running. If it lasts, `ringfort jobs --errors` names the disk that the merge waits for.";
     let pending = (DiskFault::Restored, RestorePending, "are waiting", begin);
     let merging = (DiskFault::Merging, RestoreMerging, "are being merged", wait);

@@ -1,6 +1,6 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
-use super::copies::{Copies, unready};
+use super::copies::unready;
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
 use crate::recovery::AcceptedRecovery;
 use futures_util::future::BoxFuture;
@@ -19,8 +19,6 @@ use std::sync::Arc;
 
 /// How many times to look for a newer layout.
 const LOOKS_MAX: usize = 5;
-
-const NOT_RESTORED: &str = "no restore is waiting: run `ringfort cluster restore` on every stopped node first, or leave out --restored";
 
 type Survey = BTreeMap<NodeId, SurveyRecoveryReply>;
 type Standings = BTreeMap<NodeId, ControlStandingReply>;
@@ -62,10 +60,8 @@ impl Recoverer {
                 )
             }));
         }
-        let copies = match wanted.is_restore {
-            true => self.copies(&base, &left).await,
-            false => Copies::new(),
-        };
+        let asked: &[NodeId] = if wanted.is_restore { &left } else { &[] };
+        let copies = self.copies(&base, asked).await;
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
             obstacles.extend(unready(&base, &loss, &copies));
@@ -126,7 +122,7 @@ impl Recoverer {
         if is_by_control && wanted.is_restore {
             recovery.fates.clear();
             if !is_restored(&base) || !is_done(&base, wanted, &recovery) {
-                return Err(NOT_RESTORED.to_owned());
+                return Err("no restore is waiting: run `ringfort cluster restore` on every stopped node first, or leave out --restored".to_owned());
             }
         } else if is_by_control && is_idle {
             return Err(

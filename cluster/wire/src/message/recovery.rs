@@ -77,7 +77,6 @@ pub struct NoteRecoveryReply {}
 /// What did this disk hold when it was copied?
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SurveyCopyRequest {
-    /// The disk.
     pub disk: DiskId,
     /// The partitions, in order.
     pub partitions: Vec<PartitionId>,

@@ -23,8 +23,8 @@ use ringfort_tests::whole::restore::{
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
-use std::ops::Bound;
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -111,10 +111,17 @@ async fn until(is_so: impl Fn() -> bool) {
 
 /// Waits until the first three disks have no tombstone in these buckets: the catalog's, and `plain`.
 async fn drop_tombstones(cluster: &Cluster) {
-    let plain = catalog(cluster).require_bucket("plain").await.unwrap().reference.id;
+    let plain = catalog(cluster)
+        .require_bucket("plain")
+        .await
+        .unwrap()
+        .reference
+        .id;
     let is_clean = |machine, bucket| {
         let rows = engine(cluster, machine).scan_objects(bucket, Bound::Unbounded, 1_000);
-        rows.unwrap().iter().all(|(_, row)| !KeyState::decode(&row.state).unwrap().is_tombstone())
+        rows.unwrap()
+            .iter()
+            .all(|(_, row)| !KeyState::decode(&row.state).unwrap().is_tombstone())
     };
     sleep(Duration::from_secs(1)).await;
     // A key remembers its uploads for days.

@@ -51,9 +51,8 @@ impl Joiner {
     /// Merges what the disk has yet to merge. Returns whether nothing is left.
     pub(crate) async fn merge(&self, disk: &DiskReplica, layout: &Layout) -> bool {
         let learning = |&(partition, own): &(PartitionId, Replica)| {
-            let epoch = layout.row(partition)?.epoch;
-            let old = layout.old_members(partition);
-            let old = old.or_else(|| Some(layout.rule(partition)?.members()))?;
+            let row = layout.row(partition)?;
+            let (epoch, old) = (row.epoch, layout.replicas_of(row.deciders()));
             let learning = Learning {
                 partition,
                 epoch,
@@ -206,8 +205,7 @@ impl Merge<'_> {
             return Ok(());
         };
         let slot = PoolSlot::of(self.layout, to.partition, disk.id()).zip(PieceId::parse(id.0));
-        let belongs =
-            slot.is_none_or(|(slot, it)| slot.is_home_of(it) || it.piece() == Piece::Whole);
+        let belongs = slot.is_none_or(|(own, it)| own.is_home_of(it) || it.piece() == Piece::Whole);
         // A full disk must not keep the partition closed. The holder keeps the chunk until the members have it.
         if !belongs || disk.has_chunk(id) || !disk.has_room_for_copies() {
             return Ok(());
