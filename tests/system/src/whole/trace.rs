@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// The trace of a run. Clones are the same trace.
@@ -23,6 +24,8 @@ struct SoFar {
     /// The present phase, and what the run had cost when it began.
     phase: Option<(String, Cost)>,
     ended: Phases,
+    /// The most events, and who hears of the first one beyond them.
+    limit: Option<(u64, oneshot::Sender<String>)>,
 }
 
 /// What each phase of a run has cost.
@@ -110,6 +113,29 @@ impl Trace {
             .fingerprint
             .add(&[&at_ms.to_be_bytes(), what.as_bytes()]);
         so_far.fingerprint.add(of);
+        let events = so_far.events;
+        if let Some((most, waiter)) = so_far.limit.take_if(|it| events > it.0) {
+            let phase = so_far.phase.as_ref().map_or("none", |it| &it.0);
+            // Nobody listens once the work has ended.
+            drop(waiter.send(format!(
+                "no end after {most} events and {at_ms} ms, in the phase {phase}; the last event: {what}"
+            )));
+        }
+    }
+
+    /// Gives up on `work` once the run has had more than `events_max` events. Unlike a timeout, this replays on any machine.
+    pub(super) async fn limit<T>(
+        &self,
+        events_max: u64,
+        work: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let (waiter, exceeded) = oneshot::channel();
+        self.so_far.lock().limit = Some((events_max, waiter));
+        tokio::select! {
+            biased;
+            Ok(why) = exceeded => Err(why),
+            outcome = work => Ok(outcome),
+        }
     }
 
     /// The hash of everything so far.
@@ -122,5 +148,26 @@ impl Trace {
     #[must_use]
     pub fn events(&self) -> u64 {
         self.so_far.lock().events
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loop_ends_at_the_limit_even_if_time_stands_still() {
+        let trace = Trace::new(false);
+        assert_eq!(trace.limit(1, async { trace.begin("rest") }).await, Ok(()));
+        let second = trace.hidden();
+        tokio::spawn(async move {
+            loop {
+                second.note("sync", &[], String::new);
+                tokio::task::yield_now().await;
+            }
+        });
+        let why = "no end after 9 events and 0 ms, in the phase rest; the last event: sync";
+        let ended = trace.limit(9, std::future::pending::<()>()).await;
+        assert_eq!(ended, Err(why.to_owned()));
     }
 }
