@@ -44,7 +44,7 @@ exemptions! {
 
     // Incidents
     CatalogWithoutQuorum: OutageStaysPartial, Design, "every request needs the catalog, and the stopped nodes are its majority";
-    KeyWithoutQuorum: OutageStaysPartial, Design, "the stopped nodes may be the majority of a key";
+    KeyWithoutQuorum: OutageStaysPartial, Design, "the stopped nodes are the majority of the key's partition";
 
     // Health and administration
     NoReportAmidFaults: ReportConsistent, Design, "a gateway that is down or cut off gives no report";

@@ -8,6 +8,7 @@ use crate::random::mix;
 use axum::Router;
 use parking_lot::Mutex;
 use ringfort_admin_server::TrafficReporter;
+use ringfort_catalog::Bucket;
 use ringfort_control::file::create_folder;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
@@ -17,6 +18,7 @@ use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_gateway::probe::{self, PortCheck};
 use ringfort_ring::id::NodeId;
+use ringfort_s3::names::BucketName;
 use ringfort_wire::message::TrafficCounts;
 use ringfort_wire::transport::Transport;
 use std::io;
@@ -178,6 +180,15 @@ impl Gateways {
     #[must_use]
     pub fn running(&self, gateway: usize) -> Option<Arc<Gateway>> {
         Some(Arc::clone(&self.0[gateway].lock().running.as_ref()?.1))
+    }
+
+    /// The record of a bucket that must exist.
+    pub(super) async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, String> {
+        let gateway = self.running(0).ok_or("no gateway runs")?;
+        let parsed = BucketName::parse(name).map_err(|error| error.to_string())?;
+        let found = gateway.catalog().bucket_fresh(&parsed).await;
+        let found = found.map_err(|error| error.to_string())?;
+        found.ok_or_else(|| format!("the bucket {name} is missing"))
     }
 
     /// Probes a gateway as a load balancer does.

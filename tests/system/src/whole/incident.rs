@@ -18,8 +18,9 @@ use crate::recorded;
 use futures_util::future::{join_all, try_join_all};
 use http::Method;
 use ringfort_control::recover::RecoveryOptions;
+use ringfort_coordinator::BucketRef;
 use ringfort_ring::id::{NodeId, PartitionId, Shard};
-use ringfort_ring::placement::partition_of_shard;
+use ringfort_ring::placement::{partition_of_key, partition_of_shard};
 use ringfort_types::id::BucketId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -163,28 +164,45 @@ impl<'a> Incident<'a> {
 
     async fn stop_two(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
+        let bucket = self.cluster.gateways.bucket(BUCKET).await?;
         let down = self.crash_majority();
         sleep(Duration::from_secs(3)).await;
-        let served = self.use_remaining_partitions(&down).await;
+        let served = self
+            .use_remaining_partitions(&bucket.reference, &down)
+            .await;
         self.cluster.start_nodes()?;
         served
     }
 
-    /// While the catalog has its majority, gateways are ready, and a key that takes a small object also takes a large one.
-    async fn use_remaining_partitions(&self, down: &[NodeId]) -> Result<(), String> {
+    /// While the catalog has its majority, gateways are ready, and a key that has its own takes objects of any size.
+    async fn use_remaining_partitions(
+        &self,
+        bucket: &BucketRef,
+        down: &[NodeId],
+    ) -> Result<(), String> {
+        let lacks_quorum = |partition: PartitionId| {
+            let holders = self.holders(partition.0);
+            down.iter().all(|it| holders.contains(it))
+        };
         let mut client = Client::new(self.clients, CLIENT_TIMEOUT);
         if let Err(why) = client.demand(0, Request::new(Method::GET, "/")).await {
             let catalog =
                 partition_of_shard(BucketId::SYSTEM.0, Shard(0), self.settings.partitions);
-            let holders = self.holders(catalog.0);
-            let is_excused = down.iter().all(|it| holders.contains(it))
-                && Exemption::CatalogWithoutQuorum.excuses();
+            let is_excused = lacks_quorum(catalog) && Exemption::CatalogWithoutQuorum.excuses();
             return is_excused.then_some(()).ok_or(why);
         }
-        let transfers = (0..4).map(|key| async move {
+        let transfers = (0..4_u64).map(|key| async move {
+            let (name, shards) = (key.to_string(), bucket.shard_count);
+            let partition = partition_of_key(
+                bucket.id.0,
+                name.as_bytes(),
+                shards,
+                self.settings.partitions,
+            );
+            let is_excused = || lacks_quorum(partition) && Exemption::KeyWithoutQuorum.excuses();
             match self.transfer(key, body::BYTES_MIN).await {
                 Ok(()) => self.transfer(key, self.chunks(12)).await,
-                Err(why) if is_unavailable(&why) && Exemption::KeyWithoutQuorum.excuses() => Ok(()),
+                Err(why) if is_unavailable(&why) && is_excused() => Ok(()),
                 Err(why) => Err(why),
             }
         });

@@ -9,7 +9,6 @@ use crate::whole::feature::Feature;
 use crate::whole::part::Run;
 use http::Method;
 use ringfort_catalog::FeedState;
-use ringfort_s3::names::BucketName;
 use std::time::Duration;
 
 pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
@@ -45,11 +44,7 @@ pub async fn equip(run: Run<'_>, bucket: &str) -> Result<(), String> {
         return Ok(());
     }
     let gateway = run.cluster.gateways.running(0).ok_or("no gateway runs")?;
-    let name = BucketName::parse(bucket).map_err(|error| error.to_string())?;
-    let found = gateway.catalog().bucket_fresh(&name).await;
-    let found = found
-        .map_err(|error| error.to_string())?
-        .ok_or("a new bucket is missing")?;
+    let found = run.cluster.gateways.bucket(bucket).await?;
     // Each bucket of the model has a consumer of its name.
     let has_consumer = run.model.buckets().iter().any(|it| it.name == bucket);
     let turn_on = |feed: &mut FeedState| match has_consumer {
