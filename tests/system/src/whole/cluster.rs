@@ -86,6 +86,7 @@ impl Cluster {
         };
         world.network.limit_pages(settings.limits.rows_per_page);
         let start = Instant::now();
+        let Settings { level, code, .. } = settings.before_upgrade();
         let machine = |number| Machine::new(&world, number, SimulatedClock::new(start));
         let gateway = |number: u8| {
             let id = id(GATEWAYS_FROM + number);
@@ -104,8 +105,8 @@ impl Cluster {
             has_late_garbage: AtomicBool::new(false),
             lie,
             partitions: settings.partitions,
-            level: settings.level,
-            code: settings.code,
+            level,
+            code,
             world,
         }
     }

@@ -79,7 +79,7 @@ pub struct Bias {
     pub least_pause_ms: u64,
     /// Replaces the number of operations that the seed draws.
     pub operations: Option<u32>,
-    /// The feature level at the start, unless the theme or a feature needs more.
+    /// The feature level at the start, unless the theme needs more.
     pub level: Option<Level>,
     /// The exemptions that are turned off.
     pub without: BTreeSet<Exemption>,
@@ -120,7 +120,9 @@ pub struct Settings {
     pub features: Features,
     /// The sizes of pages and batches.
     pub limits: Limits,
-    /// The feature level at the start.
+    /// The level at which the cluster is formed and first used, if some features must wait for an upgrade.
+    pub created_at: Option<Level>,
+    /// The feature level when the faults begin.
     pub level: Level,
     /// The level to which an operator raises it while clients work.
     pub raised_to: Option<Level>,
@@ -189,6 +191,7 @@ impl Settings {
             limits: Limits::usual(),
             partitions: PARTITIONS,
             level: Level::NEWEST,
+            created_at: None,
             raised_to: None,
             code: None,
             nodes: 3,

@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::fault::Fault;
+use super::feature::Feature;
 use super::part::{Part, Run, Step};
 use super::promise::Promise;
 use super::run::Report;
@@ -21,7 +22,7 @@ const LEVELS: u64 = 0x6c_6576_656c;
 const RISES_WITHIN: Duration = Duration::from_secs(120);
 const RETRY_EVERY: Duration = Duration::from_millis(300);
 
-/// Half of all seeds start at an older level, as far as their theme and features allow. Most of those raise it.
+/// Half of all seeds start at an older level, as far as their theme allows. Most of those raise it.
 pub(super) fn draw_levels(settings: &mut Settings, seed: u64, bias: &Bias) {
     let mut random = Random::new(mix(seed ^ LEVELS));
     let older = Level(random.pick(&[2, 2, 3, 4]));
@@ -29,10 +30,56 @@ pub(super) fn draw_levels(settings: &mut Settings, seed: u64, bias: &Bias) {
     let needs_third = matches!(settings.theme, Theme::Codes | Theme::Feed | Theme::Rewrites)
         || settings.faults.contains(&Fault::Recoded);
     let of_features = settings.features.iter().map(|it| it.level());
-    let needed = of_features.chain(needs_third.then_some(Level(3)));
-    settings.level = needed.fold(bias.level.unwrap_or(drawn), Level::max);
+    let first = bias.level.unwrap_or(drawn);
+    let first = if needs_third {
+        first.max(Level(3))
+    } else {
+        first
+    };
+    settings.level = of_features.fold(first, Level::max);
+    settings.created_at = (first < settings.level).then_some(first);
     let is_raised = settings.level < Level::NEWEST && random.chance(750);
     settings.raised_to = is_raised.then_some(Level::NEWEST);
+}
+
+impl Settings {
+    /// The settings with which the cluster is formed: without what needs an upgrade first.
+    #[must_use]
+    pub fn before_upgrade(&self) -> Self {
+        let mut older = self.clone();
+        if let Some(level) = self.created_at {
+            older.level = level;
+            older.features.retain(|it| it.level() <= level);
+            older.code = self.code.filter(|_| Feature::Codes.level() <= level);
+        }
+        older
+    }
+}
+
+/// Raises a cluster that has data to the level that the seed's features need, and gives it its code.
+pub(super) async fn unlock_features(run: Run<'_>) -> Result<(), String> {
+    let (cluster, settings) = (run.cluster, run.settings);
+    let (_, faults_are_over) = watch::channel(true);
+    raise(cluster, settings.level, &faults_are_over).await?;
+    if settings.code != settings.before_upgrade().code {
+        let change = LayoutChange::SetCode {
+            class: None,
+            code: settings.code,
+            zones: Vec::new(),
+        };
+        cluster.operator.change(change).await?;
+    }
+    // Until a gateway has heard of the level, it refuses the features.
+    for gateway in &cluster.gateways.0 {
+        let layouts = (gateway.lock().running.as_ref()).map(|it| it.0.layouts.subscribe());
+        let mut layouts = layouts.ok_or("a gateway does not run")?;
+        let has_heard =
+            layouts.wait_for(|it| it.as_ref().is_some_and(|it| it.level >= settings.level));
+        if !matches!(timeout(RISES_WITHIN, has_heard).await, Ok(Ok(_))) {
+            return Err("a gateway does not hear of the new level".to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// The operator who raises the level, step by step or at once.

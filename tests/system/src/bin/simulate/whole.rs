@@ -37,7 +37,7 @@ simulate --whole [FLAGS]
   --only-faults A,B    keep only these of the faults that seeds draw
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme
-  --level N            start at this feature level, unless the theme or a feature needs more
+  --level N            start at this feature level, unless the theme needs more; later features follow an upgrade
   --no-exemptions      fail on the product's known faults too
   --without A,B        turn these exemptions off
   --operations N       replace the number of operations that seeds draw; with 0, clients never hurry
@@ -248,7 +248,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             all.promises.add(place + 1, &report);
             let settings = Settings::of(seed, bias);
             *all.themes.entry(settings.theme).or_default() += 1;
-            let levels = (settings.level.0, settings.final_level().0);
+            let levels = (settings.before_upgrade().level.0, settings.final_level().0);
             *all.levels.entry(levels).or_default() += 1;
             if is_broken {
                 let promise = report.violations.first().map(|(it, _)| *it);

@@ -53,11 +53,15 @@ pub(in crate::whole) struct Watermark {
 /// The first delivery of each event, with its place among all deliveries.
 type Firsts<'a> = [(usize, &'a KeyEvent)];
 
+/// The key, id and ETag of each version.
+pub(in crate::whole) type Stored = BTreeSet<[String; 3]>;
+
+/// `stored`: when the feed began, and now.
 pub(in crate::whole) fn judge(
     sent: &[Sent],
     events: &[KeyEvent],
     watermarks: &[Watermark],
-    stored: &BTreeSet<[String; 3]>,
+    stored: [&Stored; 2],
     report: &mut Report,
 ) {
     let mut seen = BTreeSet::new();
@@ -148,8 +152,9 @@ fn check_order(placed: &[(&Sent, Option<usize>)], firsts: &Firsts<'_>) -> Result
 }
 
 /// This also covers the requests whose outcome was unknown.
-fn check_replay(firsts: &Firsts<'_>, stored: &BTreeSet<[String; 3]>) -> Result<(), String> {
-    let mut versions = BTreeMap::new();
+fn check_replay(firsts: &Firsts<'_>, [before, stored]: [&Stored; 2]) -> Result<(), String> {
+    let before = before.iter().cloned();
+    let mut versions: BTreeMap<_, _> = before.map(|[key, id, etag]| ((key, id), etag)).collect();
     for (_, found @ KeyEvent { key, event }) in firsts {
         let name = (
             key.to_string(),

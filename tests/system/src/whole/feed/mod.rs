@@ -175,7 +175,8 @@ impl FeedRun {
         report.check(Promise::FeedComplete, outcome);
         let events = self.sink.events();
         report.asked.insert("event".to_owned(), events.len() as u64);
-        check::judge(&self.sent, &events, &self.watermarks, &stored, report);
+        let stored = [&check::Stored::new(), &stored];
+        check::judge(&self.sent, &events, &self.watermarks, stored, report);
         Ok(())
     }
 

@@ -27,7 +27,7 @@ pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
         configure(run, MAIN, "ownershipControls", Some(OWNERSHIP)).await?;
         configure(run, MAIN, "publicAccessBlock", None).await?;
     }
-    equip(run, bucket.name).await
+    Ok(())
 }
 
 /// Gives a bucket the seed's default encryption, and a feed.

@@ -28,17 +28,16 @@ use super::cluster::Cluster;
 use super::fault::Fault;
 use super::feature::Feature;
 use super::feed::Sink;
-use super::feed::check::{self, Sent};
+use super::feed::check::{self, Sent, Stored};
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
-use super::{pieces, rewrites};
+use super::{pieces, rewrites, upgrade};
 use crate::random::mix;
 use crate::recorded::line::Outcome;
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
 use buckets::{configure, create};
-use entry::Listed;
 use futures_util::future::{OptionFuture, join_all};
 use model::WRITERS;
 use parking_lot::Mutex;
@@ -59,6 +58,8 @@ pub const TIER: &str = "GLACIER_IR";
 pub const PART_BYTES_MIN: usize = 500;
 /// How long rules and consumers may take at rest, in seconds: longer than any backoff, and than clocks were wrong by.
 const WITHIN_S: u64 = 150;
+/// Of each writer.
+const OPERATIONS_BEFORE_UPGRADE: usize = 15;
 
 /// The workload.
 pub(super) struct Objects {
@@ -71,6 +72,8 @@ pub(super) struct Objects {
 #[derive(Default)]
 struct Done {
     sent: BTreeMap<&'static str, Vec<Sent>>,
+    /// The versions that each bucket had when its feed began.
+    before_feed: BTreeMap<&'static str, Stored>,
     operations: u64,
     rewritten: u64,
 }
@@ -91,6 +94,30 @@ impl Objects {
             sinks,
             done: Mutex::default(),
         }
+    }
+
+    /// Leaves versions in the forms of the cluster's first level, for the later features to meet.
+    async fn write_before_upgrade(&self, run: Run<'_>) -> Result<(), String> {
+        let mut settings = run.settings.before_upgrade();
+        // Neither the buckets' default nor the tier is set up yet.
+        settings.features.remove(&Feature::Encryption);
+        settings.features.remove(&Feature::Tiers);
+        let run = Run {
+            settings: &settings,
+            ..run
+        };
+        let writers = (0..WRITERS).map(|number| async move {
+            let mut writer = Writer::new(run, number);
+            for _ in 0..OPERATIONS_BEFORE_UPGRADE {
+                writer.step().await;
+            }
+        });
+        join_all(writers).await;
+        for bucket in self.sinks.keys() {
+            let earlier = stored(run, bucket).await?;
+            self.done.lock().before_feed.insert(*bucket, earlier);
+        }
+        Ok(())
     }
 
     async fn check_at_rest(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
@@ -117,8 +144,9 @@ impl Objects {
         model.report_broken(report);
         for (bucket, sent) in &done.sent {
             if let Some(sink) = self.sinks.get(bucket) {
-                let stored = reader.insist(async |it| it.list(bucket, "").await).await?;
-                check_events(run, sink, sent, stored, report).await;
+                let before = done.before_feed.remove(bucket).unwrap_or_default();
+                let after = stored(run, bucket).await?;
+                check_events(run, sink, sent, [&before, &after], report).await;
             }
         }
         let is_full = |it: &Fault| matches!(it, Fault::FullDisk | Fault::AllDisksFull);
@@ -139,6 +167,13 @@ impl Part for Objects {
         Box::pin(async move {
             for bucket in run.model.buckets() {
                 create(run, *bucket).await?;
+            }
+            if run.settings.created_at.is_some() {
+                Box::pin(self.write_before_upgrade(run)).await?;
+                upgrade::unlock_features(run).await?;
+            }
+            for bucket in run.model.buckets() {
+                equip(run, bucket.name).await?;
             }
             Ok(())
         })
@@ -200,27 +235,34 @@ impl Done {
     }
 }
 
+/// The versions of the model's keys.
+async fn stored(run: Run<'_>, bucket: &str) -> Result<Stored, String> {
+    let (mut reader, places) = (Reader::new(run.model, run.clients), run.model.places());
+    let mut listed = reader.insist(async |it| it.list(bucket, "").await).await?;
+    listed.retain(|it| places.iter().any(|(_, own)| *own == it.key));
+    let listed = listed.into_iter();
+    Ok(listed
+        .map(|it| [it.key, it.id, it.etag.unwrap_or_default()])
+        .collect())
+}
+
 /// Waits until the consumer's events account for the requests, and for what is stored.
 async fn check_events(
     run: Run<'_>,
     sink: &Sink,
     sent: &[Sent],
-    stored: Vec<Listed>,
+    stored: [&Stored; 2],
     report: &mut Report,
 ) {
     let places = run.model.places();
     let is_own = |key: &str| places.iter().any(|(_, own)| own == key);
-    let stored = stored.into_iter().filter(|it| is_own(&it.key));
-    let stored = stored
-        .map(|it| [it.key, it.id, it.etag.unwrap_or_default()])
-        .collect();
     let mut judged = Report::default();
     for _ in 0..WITHIN_S {
         let mut events = sink.events();
         events.retain(|it| is_own(it.key.as_str()));
         run.model.note(Feature::Feed, !events.is_empty());
         judged.violations.clear();
-        check::judge(sent, &events, &[], &stored, &mut judged);
+        check::judge(sent, &events, &[], stored, &mut judged);
         let is_recovered = run.cluster.layout().is_some_and(|it| it.era > Era(0));
         if judged.violations.is_empty()
             || is_recovered && !sink.gaps().is_empty() && Exemption::FeedGapAfterRecovery.excuses()

@@ -102,19 +102,24 @@ impl<'a> Writer<'a> {
     ) -> (Vec<(&'static str, Sent)>, u64) {
         let mut operations = 0;
         while !*stop.borrow() {
-            let buckets = self.run.model.buckets();
-            let is_main = self.random.chance(850);
-            self.bucket = buckets[if is_main { 0 } else { buckets.len() - 1 }];
-            let prefix = self.random.pick(&[KEEP, COLD, BRIEF]);
-            self.place = (self.bucket.name, format!("{prefix}{}", self.number));
-            self.reader.gateway = self.random.index(self.run.clients.gateways());
-            self.act().await;
+            self.step().await;
             operations += 1;
             let pause_ms = self.random.pick(&PAUSES_MS);
             let pause = Duration::from_millis(self.random.between(1, pause_ms + 1));
             sleep(self.run.clients.paced(pause)).await;
         }
         (self.sent, operations)
+    }
+
+    /// Performs one operation.
+    pub(super) async fn step(&mut self) {
+        let buckets = self.run.model.buckets();
+        let is_main = self.random.chance(850);
+        self.bucket = buckets[if is_main { 0 } else { buckets.len() - 1 }];
+        let prefix = self.random.pick(&[KEEP, COLD, BRIEF]);
+        self.place = (self.bucket.name, format!("{prefix}{}", self.number));
+        self.reader.gateway = self.random.index(self.run.clients.gateways());
+        self.act().await;
     }
 
     fn has(&self, feature: Feature) -> bool {
@@ -267,7 +272,7 @@ impl<'a> Writer<'a> {
 
     /// Every GET tells how many tags a version has, so their number is what changes.
     async fn tag(&mut self, entry: &Entry, id: &str) {
-        let (count, unique) = (1 + self.random.index(10), self.sent.len());
+        let (count, unique) = (1 + self.random.index(10), self.run.clients.stamp());
         let tags: Vec<_> = (0..count)
             .map(|it| format!("<Tag><Key>{it}</Key><Value>{unique}</Value></Tag>"))
             .collect();
