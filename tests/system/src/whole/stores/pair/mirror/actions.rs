@@ -201,8 +201,17 @@ impl Mirror<'_> {
         }
     }
 
+    pub(super) fn can_have_rules(&self) -> bool {
+        self.has(Feature::Lifecycle) && self.leader_has(Provision::Tier)
+    }
+
+    pub(super) async fn put_rules(&self) -> Result<(), String> {
+        let mut run: Run<'_> = self.run;
+        run.clients = &self.leader().clients;
+        put_lifecycle_rules(run, MAIN).await
+    }
+
     async fn configure(&mut self) -> Result<(), String> {
-        let has_rules = self.has(Feature::Lifecycle) && self.leader_has(Provision::Tier);
         let offered = [
             (
                 "encryption",
@@ -212,7 +221,7 @@ impl Mirror<'_> {
                 "notification",
                 2 * u64::from(self.leader_has(Provision::Target)),
             ),
-            ("lifecycle", 8 * u64::from(has_rules)),
+            ("lifecycle", 8 * u64::from(self.can_have_rules())),
             ("object-lock", 2 * u64::from(self.has(Feature::Locks))),
             ("tagging", 1),
             ("cors", 1),
@@ -222,15 +231,7 @@ impl Mirror<'_> {
         let (is_on, unique) = (self.random.chance(750), self.random.below(1_000));
         self.note(&format!("{setting} is on: {is_on}"));
         if is_on && setting == "lifecycle" {
-            let clients = &self.leader().clients;
-            return put_lifecycle_rules(
-                Run {
-                    clients,
-                    ..self.run
-                },
-                MAIN,
-            )
-            .await;
+            return self.put_rules().await;
         }
         self.set(setting, document(setting, is_on, unique)).await
     }

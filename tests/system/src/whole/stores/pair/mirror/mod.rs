@@ -28,6 +28,7 @@ use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
+use crate::whole::settings::LIFECYCLE_DAY;
 use crate::whole::stores::commands::repeat;
 use crate::whole::stores::contents::Contents;
 use causes::Causes;
@@ -36,6 +37,7 @@ use ringfort_admin_api::replication::{GetLinks, LinkAction};
 use ringfort_admin_api::site::SITE_REMOTE;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::sleep;
 use view::{VersionName, View};
 
 #[derive(Clone, Copy, Debug)]
@@ -218,7 +220,30 @@ impl<'a> Mirror<'a> {
         if !std::mem::take(&mut self.causes.unsent).is_empty() {
             self.catch_up().await?;
         }
+        if self.random.chance(600) && self.can_have_rules() {
+            self.let_objects_expire().await?;
+        }
         Ok(())
+    }
+
+    /// Clients rest until the rules have caught up with them. Otherwise few objects would get old enough.
+    async fn let_objects_expire(&mut self) -> Result<(), String> {
+        self.note("objects expire");
+        self.put_rules().await?;
+        // An object is due within two days, and the rules run once a day.
+        for _ in 0..3 {
+            let mut here = self.leader().main().listing().await?;
+            here.retain(|key, _| self.causes.may_expire_current(key));
+            if here
+                .values()
+                .filter_map(|it| it.last())
+                .all(|it| it.object.is_none())
+            {
+                break;
+            }
+            sleep(LIFECYCLE_DAY).await;
+        }
+        self.check_follower().await
     }
 
     fn change_leader(&mut self) {
