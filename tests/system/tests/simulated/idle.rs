@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use ringfort_catalog::CachedPoll;
+use ringfort_catalog::{CachedPoll, NewKey, Role};
 use ringfort_tests::clients::client::create_bucket;
 use ringfort_tests::whole::calm::on_cluster;
 use std::cell::Cell;
@@ -34,5 +34,30 @@ fn a_poll_reads_only_after_a_change_even_if_one_replica_has_missed_it() {
                 .unwrap();
             assert_eq!(count_buckets().await, count);
         }
+    });
+}
+
+#[test]
+fn a_gateway_that_has_rested_refuses_a_key_that_was_deleted_meanwhile() {
+    on_cluster(1, async |cluster| {
+        let [admin, resting] = [0, 1].map(|it| cluster.gateways.running(it).unwrap());
+        let key = NewKey {
+            id: None,
+            secret: None,
+            name: "brief".to_owned(),
+            role: Role::Admin,
+            buckets: None,
+            owner: None,
+        };
+        let id = admin.catalog().create_key(key).await.unwrap().id.clone();
+        let works = async || resting.catalog().access_key(&id).await.unwrap().is_some();
+        for pause_s in [1, 6] {
+            assert!(works().await);
+            sleep(Duration::from_secs(pause_s)).await;
+        }
+        let changes = resting.catalog().key_changes();
+        admin.catalog().delete_key(&id).await.unwrap();
+        assert!(!changes.has_changed().unwrap(), "its cache does not rest");
+        assert!(!works().await);
     });
 }
