@@ -54,7 +54,8 @@ pub fn flags_of(bias: &Bias) -> Vec<String> {
         flags.push(("--pause-ms", bias.least_pause_ms.to_string()));
     }
     let words = flags.into_iter().map(|(it, value)| [it.to_owned(), value]);
-    words.flatten().collect()
+    let hashing = bias.hashes_messages.then(|| "--hash-messages".to_owned());
+    words.flatten().chain(hashing).collect()
 }
 
 fn list(names: &BTreeSet<impl Debug>) -> String {

@@ -73,6 +73,10 @@ impl Liar {
         }
     }
 
+    pub(super) fn repeats_reads(&self) -> bool {
+        self.lie == Some(Mutation::ReadsOfThePast)
+    }
+
     /// An answer in the place of the node's, if there is one.
     pub(super) fn instead(&self, request: &Request) -> Option<(Response, Payload)> {
         match request {

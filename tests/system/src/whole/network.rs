@@ -321,9 +321,10 @@ impl Network {
         let fate = self.draw(&request);
         let number = fate.number.to_be_bytes();
         let name = request.name();
+        let contents = self.trace.contents(|| request.encode());
         self.trace.note(
             "ask",
-            &[&number, &from.0, &to.0, &request.encode(), &payload],
+            &[&number, &from.0, &to.0, &contents, &payload],
             || format!("#{} {}>{} {request:?}", fate.number, short(from), short(to)),
         );
         // A real link knows that its peer is down, so its failure comes before every other replica's answer.
@@ -339,7 +340,9 @@ impl Network {
             return Ok(answer);
         }
         let asked = match &request {
-            Request::Read(_) => (request.encode(), Ballot::ZERO),
+            Request::Read(_) if self.state.lock().liar.repeats_reads() => {
+                (request.encode(), Ballot::ZERO)
+            }
             Request::Prepare(asked) => (Vec::new(), asked.claim.ballot),
             _ => (Vec::new(), Ballot::ZERO),
         };
@@ -411,7 +414,8 @@ impl Network {
                 if matches!(response, Response::LinkChunk(LinkChunkReply::Linked)) {
                     self.state.lock().carried.linked += 1;
                 }
-                let of: [&[u8]; 3] = [&number, &response.encode(), payload];
+                let contents = self.trace.contents(|| response.encode());
+                let of: [&[u8]; 3] = [&number, &contents, payload];
                 let tell = || format!("#{} {response:?}", fate.number);
                 self.trace.note("answer", &of, tell);
             }

@@ -141,7 +141,7 @@ pub fn run(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
 
 async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
     let settings = Settings::of(seed, bias);
-    let trace = Trace::new(is_shown);
+    let trace = Trace::new(is_shown).hashing_messages(bias.hashes_messages);
     trace.note("settings", &[], || format!("{settings:?}"));
     let cluster = Cluster::new(seed, &settings, folder, &trace, bias.lie);
     let mut report = Report {

@@ -83,6 +83,8 @@ pub struct Bias {
     pub level: Option<Level>,
     /// The exemptions that are turned off.
     pub without: BTreeSet<Exemption>,
+    /// Whether the trace's hash covers the contents of messages, so that two runs can be compared.
+    pub hashes_messages: bool,
 }
 
 impl Bias {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 pub struct Trace {
     start: Instant,
     is_shown: bool,
+    hashes_messages: bool,
     so_far: Arc<Mutex<SoFar>>,
 }
 
@@ -47,7 +48,25 @@ impl Trace {
         Self {
             start: Instant::now(),
             is_shown,
+            hashes_messages: false,
             so_far: Arc::default(),
+        }
+    }
+
+    /// Sets whether the hash covers the contents of messages.
+    pub(super) fn hashing_messages(self, hashes_messages: bool) -> Self {
+        Self {
+            hashes_messages,
+            ..self
+        }
+    }
+
+    /// What the hash takes of a message. Nothing else needs it encoded.
+    pub(super) fn contents(&self, encode: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
+        if self.hashes_messages {
+            encode()
+        } else {
+            Vec::new()
         }
     }
 

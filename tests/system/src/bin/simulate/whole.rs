@@ -42,6 +42,7 @@ simulate --whole [FLAGS]
   --without A,B        turn these exemptions off
   --operations N       replace the number of operations that seeds draw; with 0, clients never hurry
   --pause-ms N         make clients pause at least this long, which saves CPU time
+  --hash-messages      make the hash of a trace cover the contents of messages, as in seeds that run twice
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
 With --fault, --theme or --mutation, seeds have only the features that --features names.
 A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.";
@@ -164,6 +165,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
                 bias.without
                     .extend(all.filter(|it| it.ground() == Ground::KnownFault));
             }
+            "--hash-messages" => bias.hashes_messages = true,
             "--mutations" => runs_mutations = true,
             "--mutation" => {
                 let name = value()?;
@@ -361,6 +363,10 @@ fn print_failures(binary: &Path, arguments: &Arguments, all: &Sums) {
 
 /// Runs a seed and prints what it breaks. Returns its report, and whether it failed.
 fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool) -> (Report, bool) {
+    let bias = &Bias {
+        hashes_messages: bias.hashes_messages || is_twice,
+        ..bias.clone()
+    };
     let report = run_seed(binary, seed, bias);
     let mut is_broken = !report.violations.is_empty();
     // Idle clients break no promise, so such a run would pass without testing anything.
