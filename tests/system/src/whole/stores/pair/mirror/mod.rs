@@ -243,7 +243,9 @@ impl<'a> Mirror<'a> {
             }
             sleep(LIFECYCLE_DAY).await;
         }
-        self.check_follower().await
+        self.check_follower().await?;
+        // So that the next switch finds objects too.
+        self.set("lifecycle", None).await
     }
 
     fn change_leader(&mut self) {
