@@ -66,11 +66,17 @@ struct FileContent {
     dirty: BTreeSet<usize>,
 }
 
+/// `Vec::resize` with zeros, which in an unoptimised build would take a call for each byte.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.append(&mut vec![0; len - bytes.len()]);
+}
+
 impl FileContent {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         if self.current.len() < end {
-            self.current.resize(end, 0);
+            resize(&mut self.current, end);
         }
         self.current[offset..end].copy_from_slice(bytes);
         if !bytes.is_empty() {
@@ -80,7 +86,7 @@ impl FileContent {
     }
 
     fn sync(&mut self) {
-        self.synced.resize(self.current.len(), 0);
+        resize(&mut self.synced, self.current.len());
         for block in std::mem::take(&mut self.dirty) {
             let start = (block * BLOCK_LEN).min(self.current.len());
             let end = (start + BLOCK_LEN).min(self.current.len());

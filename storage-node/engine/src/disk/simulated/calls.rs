@@ -274,7 +274,7 @@ impl DiskFile for SimulatedFile {
             }
             world.check_room(len.saturating_sub(now))?;
             let content = content(world, inode)?;
-            content.current.resize(len, 0);
+            super::resize(&mut content.current, len);
             // Bytes that are truncated and then regrown read as zeros, even after the next sync.
             if len < now {
                 content
