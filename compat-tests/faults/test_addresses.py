@@ -96,7 +96,7 @@ def test_a_clone_exits(three: Cluster) -> None:
     for suffix in "", "-disk0", "-disk1":
         shutil.copytree(three.folder / f"n2{suffix}", three.folder / f"clone{suffix}")
     settings = three.folder / "clone" / "settings.json"
-    settings.write_text(settings.read_text().replace("/n2", "/clone"))
+    settings.write_text(settings.read_text().rstrip().replace("/n2", "/clone"))
     three.restart(three.nodes[1])
     listen, admin = fresh(2)
     flags = ["--listen", listen, "--admin-listen", admin]
