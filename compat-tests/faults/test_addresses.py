@@ -80,6 +80,7 @@ def test_one_node_moves_and_then_all(three: Cluster) -> None:
         restart(node, "--listen", address, *peers)
     wait_until(lambda: f"--moved-from {old[0]}" in three.nodes[0].log_path.read_text(), "the advice", 60)
     assert f"--moved-from {old[0]}" in remedy(three, 0, "node-moving")
+    assert "Give up nothing" in remedy(three, 0, "partitions-without-quorum")
     assert addresses(three) == old
 
     for node, address in zip(three.nodes, old, strict=True):

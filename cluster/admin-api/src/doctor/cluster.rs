@@ -100,13 +100,19 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
     let give_up = down
         .iter()
         .map(|it| format!("--give-up {}", quoted(&it.name)));
+    let is_moving = status
+        .processes
+        .iter()
+        .any(|it| it.report.arrival.is_some());
     let remedy = match down.is_empty() {
+        _ if is_moving => "Give up nothing. Start all nodes, and let those that have moved finish their move.".to_owned(),
         true => "Bring back the disks that `ringfort status --verbose` shows without writes. If they are lost for good, \
                  `ringfort unsafe-recover --dry-run` shows what continuing without them would lose."
             .to_owned(),
         false => format!(
             "Start {listed} again: that loses nothing. Only if that is impossible, run `ringfort unsafe-recover {} --dry-run` \
-             on a remaining node to see what would be lost, then repeat it without --dry-run.",
+             on a remaining node to see what would be lost, then repeat it without --dry-run. If the nodes run at new addresses, \
+             restart this process with `--peer HOST:PORT` instead.",
             give_up.collect::<Vec<_>>().join(" ")
         ),
     };
