@@ -117,7 +117,7 @@ def slow_cluster(fault: str, folder: Path) -> Iterator[Cluster]:
             if fault == "disk":
                 stack.callback(SlowSyncs(cluster.nodes[1].pid, 0.3).end)
             elif fault == "link":
-                links[1].throttle(80_000)
+                links[1].throttle(130_000)
             elif fault == "vault":
                 vault.delay = 1.5
             elif fault == "client":

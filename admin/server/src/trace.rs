@@ -7,9 +7,8 @@ use ringfort_wire::message::TracePage;
 pub(crate) async fn read(
     state: AdminState,
     _: Caller,
-    it: GetTrace,
+    GetTrace { query: it }: GetTrace,
 ) -> Result<TracePage, ApiError> {
-    let it = it.query;
     let texts = [&it.watch, &it.id, &it.bucket, &it.key, &it.caller];
     let status = it.status.as_deref().unwrap_or("200").as_bytes();
     let mistake = if texts.into_iter().flatten().any(|text| text.len() > 1_024) {

@@ -106,11 +106,8 @@ pub(crate) async fn run(args: TraceArgs) -> Result<ExitCode, Failure> {
 }
 
 fn line(it: &TracedRequest) -> String {
-    let (at, took, size) = (
-        moment(it.at_ms),
-        ms(it.totals.took_us()),
-        bytes(it.totals.bytes),
-    );
+    let (took, size) = (ms(it.totals.took_us()), bytes(it.totals.bytes));
+    let at = moment(it.at_ms);
     let mut line = match it.status {
         0 => format!("{at} {} {} running", it.id, it.gateway),
         status => format!("{at} {} {} {status}", it.id, it.gateway),

@@ -373,7 +373,7 @@ findings! {
     AuditTargetFailing = "audit-target-failing", Cluster, [], "Repair the target. Look for lost records in the process's own log.";
     /// A disk takes five times as long as the others to answer.
     DiskLagging = "disk-lagging", Cluster, [SameSubject(&[DiskSlow])], "Check the device, and what else uses it. `ringfort trace` shows who waits.";
-    /// Calls to a node take five times as long as others, although its disks are fast.
+    /// Calls to a node take five times as long as others, and it reports no slow disk.
     LinkLagging = "link-lagging", Cluster, [], "Check the link at both ends. `ringfort trace --by caller` shows who uses the bandwidth.";
     /// Objects are encrypted with keys that exist only on the nodes.
     KmsKeyNotExported = "kms-key-not-exported", Cluster, [], "Run `ringfort kms export`, and keep the file elsewhere.";

@@ -452,18 +452,9 @@ impl Coordinator {
 
     /// Asks every node what it has collected; one that does not answer, or runs an older release, is left out.
     pub async fn garbage_statuses(&self) -> Vec<(NodeId, GarbageStatusReply)> {
-        let Some(layout) = self.layout() else {
-            return Vec::new();
-        };
-        let asked = layout.nodes.iter().map(|node| async {
-            let request = GarbageStatusRequest {};
-            let reply = self
-                .call(node.id, Lane::Metadata, request, Bytes::new())
-                .await;
-            reply.ok().map(|(reply, _)| (node.id, reply))
-        });
-        let answered = futures_util::future::join_all(asked).await;
-        answered.into_iter().flatten().collect()
+        let replies = self.ask_all_nodes(&GarbageStatusRequest {}).await;
+        let answered = replies.into_iter().map(|it| Some((it.0, it.1.ok()?)));
+        answered.flatten().collect()
     }
 
     async fn call<C: Call>(

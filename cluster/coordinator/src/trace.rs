@@ -60,10 +60,8 @@ impl Coordinator {
         loop {
             self.publish_latencies(tracer.round.fetch_add(1, Relaxed));
             tracer.counts.iter().for_each(|it| it.store(0, Relaxed));
-            if tracer.unsent.lock().gateway.is_empty()
-                && let Some(name) = self.process_name()
-            {
-                tracer.unsent.lock().gateway = name;
+            if tracer.unsent.lock().gateway.is_empty() {
+                tracer.unsent.lock().gateway = self.process_name().unwrap_or_default();
             }
             let report = self.take_report();
             let report_for = |board| {

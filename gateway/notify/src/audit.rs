@@ -40,11 +40,10 @@ impl AuditTarget {
     /// What is wrong with the definition.
     pub fn new(name: String, definition: Option<TargetDefinition>) -> Result<Arc<Self>, String> {
         definition.as_ref().map(to_config).transpose()?;
-        let queue = Mutex::default();
         Ok(Arc::new(Self {
             name,
             definition,
-            queue,
+            queue: Mutex::default(),
         }))
     }
 

@@ -32,10 +32,8 @@ impl Plan {
 
 impl Process {
     pub(super) fn start_audit_log(&self, parts: &Parts) {
-        let (targets, environment) = (
-            self.plan.audit_targets.clone(),
-            self.plan.environment.clone(),
-        );
+        let targets = self.plan.audit_targets.clone();
+        let environment = self.plan.environment.clone();
         let sink = move |mut record: AuditRecord| {
             let id = hex::encode(environment.random_id());
             record["id"] = id.as_str().into();
@@ -45,10 +43,8 @@ impl Process {
         };
         for target in self.plan.audit_targets.iter().cloned() {
             AUDIT_SINK.get_or_init(|| Box::new(sink.clone()));
-            let (jobs, notifier) = (
-                parts.gateway.coordinator().jobs(),
-                parts.gateway.notifier().clone(),
-            );
+            let jobs = parts.gateway.coordinator().jobs();
+            let notifier = parts.gateway.notifier().clone();
             let jobs = jobs.for_subject(target.name.clone());
             let send = move || notifier.clone().send_audit_log(target.clone());
             jobs.spawn(AUDIT_JOB, &self.stops, send);

@@ -1,7 +1,7 @@
 //! Findings about disks and links that are much slower than the others. Nodes time calls too, which tells the two apart.
 
 use super::{disks, note};
-use crate::finding::FindingCode::{DiskLagging, LinkLagging};
+use crate::finding::FindingCode::{self, DiskLagging, LinkLagging};
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use ringfort_wire::message::DiskLatency;
@@ -20,6 +20,9 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             at_node.extend(it.is_at_node.then(|| ((it.disk, &it.kind), mean_ms(it))));
         }
     }
+    let mut add = |code: FindingCode, about: &str, what| {
+        findings.push(note(code, about, what, code.definition().remedy));
+    };
     let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
     for ((_, kind), mut equals) in series {
         equals.sort_by_key(|it| mean_ms(it.1));
@@ -30,7 +33,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 continue;
             }
             let (id, mean) = (it.disk.to_string(), mean_ms(it));
-            let mut nodes = status.nodes.iter().filter(|node| node.uptime_s.is_some());
+            let mut nodes = status.nodes.iter();
             let found =
                 nodes.find_map(|node| Some(node).zip(node.disks.iter().find(|it| it.id == id)));
             let Some((node, disk)) = found else { continue };
@@ -38,28 +41,20 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             let own = at_node.get(&(it.disk, kind)).copied().unwrap_or(0);
             if it.is_at_node && named.insert(it.disk) {
                 let what = format!("{} is slow: {figures}.", disks::name(node, disk));
-                findings.push(note(
-                    DiskLagging,
-                    &id,
-                    what,
-                    DiskLagging.definition().remedy,
-                ));
+                add(DiskLagging, &id, what);
             } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
-                links
-                    .entry(&node.name)
-                    .or_default()
-                    .push(format!("From {caller}, {figures}."));
+                let seen = links.entry(&node.name).or_default();
+                seen.push(format!("From {caller}, {figures}."));
             }
         }
     }
     for (name, seen) in links {
         let seen = seen[..seen.len().min(3)].join(" ");
-        let what = format!("The network to node {name} is slow, not its disks. {seen}");
-        findings.push(note(
-            LinkLagging,
-            name,
-            what,
-            LinkLagging.definition().remedy,
-        ));
+        // A full link can keep the node's own figures from arriving.
+        let what = match status.processes.iter().any(|it| it.name == *name) {
+            true => format!("The network to node {name} is slow, not its disks. {seen}"),
+            false => format!("The network to node {name} is slow, or that node hangs. {seen}"),
+        };
+        add(LinkLagging, name, what);
     }
 }

@@ -24,6 +24,7 @@ pub(super) enum BodyError {
 }
 
 /// A body being sent to a client. Its bytes are counted, and its request is in progress until it ends.
+#[derive(Default)]
 pub(super) struct OutgoingBody {
     body: ResponseBody,
     operation: &'static str,
@@ -64,17 +65,6 @@ impl OutgoingBody {
             request,
             sent: 0,
             _held: Some(held),
-        }
-    }
-
-    /// An empty body that holds nothing.
-    pub(super) fn detached() -> Self {
-        Self {
-            body: ResponseBody::Empty,
-            operation: "Unknown",
-            request: None,
-            sent: 0,
-            _held: None,
         }
     }
 

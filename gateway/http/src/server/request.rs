@@ -99,7 +99,7 @@ pub(super) async fn answer(
         let request_id = hex::encode_upper(&random[..8]);
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
-        let mut response = http::Response::new(OutgoingBody::detached());
+        let mut response = http::Response::new(OutgoingBody::default());
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     })))
@@ -113,8 +113,7 @@ async fn respond(
     odd_origin: Option<S3Error>,
     (mark, in_flight): (super::guard::ActiveRequest, InFlight),
 ) -> http::Response<OutgoingBody> {
-    let began = Instant::now();
-    audit.began = Some(began);
+    audit.began = Some(Instant::now());
     let (parts, body) = request.into_parts();
     let is_head = parts.method == Method::HEAD;
     let version = parts.version;
@@ -153,13 +152,11 @@ async fn respond(
         Box::pin(progress.discard_rest()).await;
     }
     progress.abandon_rest();
-    let code = handled
+    audit.code = handled
         .as_ref()
         .err()
         .map_or(audit.code, |error| error.code.as_str());
-    if let Err(error) = &handled
-        && matches!(error.status(), 500 | 503)
-    {
+    if let Some(error) = (handled.as_ref().err()).filter(|it| matches!(it.status(), 500 | 503)) {
         let cause = &mut audit.timeline.0.lock().cause;
         cause.get_or_insert_with(|| error.message.to_string());
     }
@@ -182,7 +179,7 @@ async fn respond(
     let mut answering = None;
     match outcome {
         None => {
-            record_request(&mut audit, status, status, code, &progress, began);
+            record_request(&mut audit, status, status, &progress);
             if matches!(answer.body(), ResponseBody::Endless(_)) {
                 audit.trace_end(&gateway);
             } else if operation != "Health" {
@@ -197,9 +194,9 @@ async fn respond(
             end_with_connection(&mut answer, version);
             tokio::spawn(async move {
                 let error = outcome.await;
-                let (meant, code) =
-                    error.map_or((status, ""), |error| (error.status(), error.as_str()));
-                record_request(&mut audit, status, meant, code, &progress, began);
+                audit.code = error.map_or("", |error| error.as_str());
+                let meant = error.map_or(status, |error| error.status());
+                record_request(&mut audit, status, meant, &progress);
                 audit.trace_end(&gateway);
             });
         }
@@ -209,20 +206,13 @@ async fn respond(
 }
 
 /// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.
-fn record_request(
-    audit: &mut RequestLog,
-    status: u16,
-    meant: u16,
-    code: &'static str,
-    progress: &BodyProgress,
-    began: Instant,
-) {
-    let took = began.elapsed();
-    (audit.status, audit.code, audit.bytes) = (meant, code, progress.received());
+fn record_request(audit: &mut RequestLog, status: u16, meant: u16, progress: &BodyProgress) {
+    let took = audit.took();
+    (audit.status, audit.bytes) = (meant, progress.received());
     metrics::request_done(audit.operation(), meant, took);
     metrics::bytes_received(audit.operation(), progress.received());
     if audit.operation != "Health" {
-        audit.write(status, code, progress.received(), took);
+        audit.write(status, audit.code, progress.received(), took);
     }
 }
 

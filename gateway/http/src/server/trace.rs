@@ -30,7 +30,7 @@ impl Drop for Answering {
 }
 
 impl RequestLog {
-    fn took(&self) -> Duration {
+    pub(super) fn took(&self) -> Duration {
         self.began.map_or(Duration::ZERO, |began| began.elapsed())
     }
 

@@ -46,6 +46,10 @@ fn lag(it: &mut ClusterStatus, is_at_node: bool) {
         });
     }
     disk(it).id = DiskId::from_u128(1).to_string();
+    // Behind a full link, a node may not answer for its status.
+    it.nodes
+        .iter_mut()
+        .for_each(|node| node.uptime_s = node.uptime_s.filter(|_| is_at_node));
     it.processes.push(process);
 }
 
