@@ -84,7 +84,14 @@ export function TracePage() {
             {warnings.length > 0 && <Notice tone="neutral">Incomplete: {warnings.join("; ")}.</Notice>}
             {dropped > 0 && <Notice tone="neutral">{count(dropped, "request")} left out. Filter or sum up.</Notice>}
             {isSummed && <Table label="Sums" rows={sums.slice(0, 20)} rowKey={(it) => it[0]} columns={SUMS} />}
-            {!isSummed && <Table label="Requests" rows={requests} rowKey={(it) => it.id + it.at_ms + it.status} columns={REQUESTS} />}
+            {!isSummed && (
+              <Table
+                label="Requests"
+                rows={requests}
+                rowKey={(it) => it.id + it.at_ms + it.status}
+                columns={REQUESTS}
+              />
+            )}
             {sums.length + requests.length === 0 && <p className="muted">No request has matched yet.</p>}
           </>
         )}
