@@ -69,7 +69,7 @@ test("requests are traced and summed up, and their names stay text", async () =>
   await see("Mean time");
   await expect.poll(isShown, { interval: 1000, timeout: 60_000 }).toBe(1);
   await inspect("trace-sums");
-  await api("DELETE", `s3/traced/${encodeURIComponent("<b>bold")}`);
+  await api("DELETE", "s3/traced", { "x-key": "<b>bold" });
   await api("DELETE", "s3/traced");
 });
 

@@ -10,7 +10,7 @@ import { type Column, Table } from "../ui/Table";
 import { useLive } from "./queries";
 
 type Totals = Received<"TraceTotals">;
-type Trace = Received<"TracePage">;
+type Row = Received<"TracedRequest">;
 type Query = Record<string, string>;
 
 const ms = (us: number): string => `${number(us / 1000)} ms`;
@@ -28,12 +28,14 @@ const lines = (first: string, second: string) => (
   </div>
 );
 
-const REQUESTS: Column<Received<"TracedRequest">>[] = [
+const slowest = (it: Row) => it.slowest_disk && lines(it.slowest_disk, ms(it.slowest_call_us));
+const rowKey = (it: Row): string => it.id + it.at_ms + it.status;
+const REQUESTS: Column<Row>[] = [
   { title: "Request", cell: (it) => lines(`${it.operation} ${it.bucket}/${it.key}`, `${it.id} · ${it.gateway}`) },
   { title: "Caller", isWideOnly: true, cell: (it) => lines(it.caller, `${it.client} · ${exactTime(it.at_ms)}`) },
   { title: "Status", cell: (it) => lines(`${it.status || "running"} ${it.code}`, it.cause || bytes(it.totals.bytes)) },
   { title: "Time", cell: (it) => lines(ms(tookUs(it.totals)), shares(it.totals)) },
-  { title: "Slowest disk", cell: (it) => it.slowest_disk && lines(it.slowest_disk, ms(it.slowest_call_us)) },
+  { title: "Slowest disk", isWideOnly: true, cell: slowest },
 ];
 const SUMS: Column<[string, Totals]>[] = [
   { title: "Name", cell: ([name]) => <bdi>{name}</bdi> },
@@ -46,8 +48,8 @@ const SUMS: Column<[string, Totals]>[] = [
 function start({ show, ...filters }: Query) {
   const name = String(Math.random());
   const query: Query = show === "live" && !filters.id ? { ...filters, watch: name } : filters;
-  let requests: Trace["requests"] = [];
-  const read = async (): Promise<Trace> => {
+  let requests: Row[] = [];
+  const read = async (): Promise<Received<"TracePage">> => {
     const page = await unwrap(admin.GET("/admin/v1/trace", { params: { query } }));
     requests = [...page.requests.reverse(), ...(query.watch ? requests : [])].slice(0, 500);
     return { ...page, requests };
@@ -84,14 +86,7 @@ export function TracePage() {
             {warnings.length > 0 && <Notice tone="neutral">Incomplete: {warnings.join("; ")}.</Notice>}
             {dropped > 0 && <Notice tone="neutral">{count(dropped, "request")} left out. Filter or sum up.</Notice>}
             {isSummed && <Table label="Sums" rows={sums.slice(0, 20)} rowKey={(it) => it[0]} columns={SUMS} />}
-            {!isSummed && (
-              <Table
-                label="Requests"
-                rows={requests}
-                rowKey={(it) => it.id + it.at_ms + it.status}
-                columns={REQUESTS}
-              />
-            )}
+            {!isSummed && <Table label="Requests" rows={requests} rowKey={rowKey} columns={REQUESTS} />}
             {sums.length + requests.length === 0 && <p className="muted">No request has matched yet.</p>}
           </>
         )}
