@@ -184,6 +184,22 @@ def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store])
 
 
 @pytest.mark.long
+def test_a_copy_needs_no_index_folder(tmp_path: Path) -> None:
+    (tmp_path / "ssd").mkdir()
+    store, restored = Store(tmp_path, "a", ("--partitions", "16", "--index-dir", tmp_path / "ssd")), Store(tmp_path, "b")
+    try:
+        fill(store.start().s3())
+        wait_until(lambda: not (store.data / "disk1/index.redb").exists(), "the index's move", 60)
+        store.stop()
+        copy(store.data, restored.data)
+        restore(restored, "--atomic")
+        check(restored.start().s3())
+    finally:
+        store.process.kill()
+        restored.process.kill()
+
+
+@pytest.mark.long
 def test_the_level_of_an_older_store_rises_only_with_consent(tmp_path: Path) -> None:
     with tarfile.open(Path(__file__).resolve().parents[2] / "tests/stored/e07a261.tar.xz") as packed:
         packed.extractall(tmp_path, filter="data")
