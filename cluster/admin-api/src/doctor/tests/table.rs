@@ -35,6 +35,7 @@ fn pin(state: PinState) -> PinStatus {
 
 fn lag(it: &mut ClusterStatus, is_at_node: bool) {
     let mut process = ringfort_wire::message::ProcessState::default();
+    process.report.s3.get_or_insert_default().has_passed = true;
     for (id, total_us) in [(1, 900_000), (2, 9_000)] {
         process.report.latencies.push(DiskLatency {
             disk: DiskId::from_u128(id),
