@@ -31,8 +31,8 @@ use tokio::time::Instant;
 
 /// States of one key that are looked at before it counts as undecided.
 pub(super) const STEPS_MAX: usize = 2_000_000;
-/// A seed with more events than these two allow is taken to loop. Seeds that end need a fraction of them.
-const EVENTS_MAX: u64 = 2_000_000;
+/// A seed with more events than these two allow is taken to loop.
+const EVENTS_PER_NODE_MAX: u64 = 500_000;
 const EVENTS_PER_OPERATION_MAX: u64 = 500;
 
 /// What became of a seed.
@@ -148,7 +148,8 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
         seed,
         ..Report::default()
     };
-    let events_max = EVENTS_MAX + EVENTS_PER_OPERATION_MAX * u64::from(settings.operations);
+    let events_max = EVENTS_PER_NODE_MAX * u64::from(settings.nodes)
+        + EVENTS_PER_OPERATION_MAX * u64::from(settings.operations);
     let using = Box::pin(use_it(&cluster, &settings, &mut report));
     let ended = trace.limit(events_max, using).await;
     report.check(Promise::Ends, ended.clone().map(drop));
