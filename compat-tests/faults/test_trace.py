@@ -45,11 +45,12 @@ def test_filters_select_requests_and_names_stay_text(store: Store) -> None:
     with ExitStack() as stack:
         lines = watch(stack, store, "--bucket", "photos", "--key", "a", "--status", "4xx", "--caller", "root")
         s3.put_object(Bucket="photos", Key="a")
-        for bucket, key in [("other", "a"), ("photos", "b"), ("photos", "a\n\x1b[2J")]:
+        for bucket, key in [("other", "a"), ("photos", "b"), ("photos", "a\n\x1b[2J\x9b")]:
             with pytest.raises(ClientError) as refused:
                 s3.get_object(Bucket=bucket, Key=key)
         assert r"404 GetObject photos/a\n\u{1b}[2J" in lines.readline()
     assert store.ringfort("trace", refused.value.response["ResponseMetadata"]["RequestId"])["code"] == "NoSuchKey"
+    assert r"[2J\u009b" in store.run("trace", "--recent").stdout
     assert store.run("trace", "0000").returncode == 1
     assert "such as 503" in store.run("trace", "--status", "bad").stderr
 
@@ -104,7 +105,7 @@ def test_the_audit_log_outlasts_an_outage_of_its_target(tmp_path: Path, is_minio
         store.stop()
     records = {(it["message"]["message"], it["message"].get("key")) for it in hook.requests()}
     assert records >= {("request", "during"), ("entry", "last"), ("change", None), ("admin", None)}
-    assert {it["headers"].get("authorization") for it in hook.requests()} == {"Bearer sesame" if is_minio else None}
+    assert {it["headers"].get("authorization") for it in hook.requests()} == {"sesame" if is_minio else None}
 
 
 @pytest.mark.long

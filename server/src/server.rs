@@ -118,7 +118,7 @@ impl ProcessKind for ServerProcess {
         let flags = GatewayFlags::from(&args);
         let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
         if is_minio {
-            plan.add_webhooks(&mut variables)?;
+            plan.add_webhooks(&mut variables);
         }
         if is_check {
             run_as::act_in(&folders[0])?;

@@ -73,8 +73,10 @@ fn brief(report: &Diagnosis) -> Vec<String> {
         true => problems(report, false),
         false => vec![report.headline.clone(), checked(report)],
     };
-    let notes = report.causes().filter(|it| !it.is_problem);
-    lines.extend(notes.map(one_line));
+    let mut notes = Vec::from_iter(report.causes().filter(|it| !it.is_problem));
+    // What clients feel must not be cut off.
+    notes.sort_by_key(|it| !it.code.ends_with("-lagging"));
+    lines.extend(notes.into_iter().map(one_line));
     let features = &report.features;
     if features.level < features.newest && features.obstacles.is_empty() {
         lines.push(format!("note  Feature level {}.", features.sentence()));

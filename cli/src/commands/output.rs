@@ -5,12 +5,20 @@ use comfy_table::{ContentArrangement, Table, presets};
 pub(crate) use ringfort_admin_api::figures::{bytes, moment, span};
 use serde::Serialize;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 /// Answers in JSON.
 pub(crate) fn print_json<T: Serialize>(value: &T) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value).map_err(Failure::failed)?;
-    anstream::println!("{text}");
+    anstream::println!("{}", printable_json(&text));
     Ok(())
+}
+
+/// Escapes the control characters that JSON allows in strings.
+pub(crate) fn printable_json(json: &str) -> String {
+    let found = BTreeSet::from_iter(json.chars().filter(|it| *it != '\n' && is_control(*it)));
+    let escape = |text: String, it: char| text.replace(it, &format!("\\u{:04x}", u32::from(it)));
+    found.into_iter().fold(json.to_owned(), escape)
 }
 
 /// Answers as a table.

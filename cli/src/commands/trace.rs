@@ -1,7 +1,7 @@
 //! `ringfort trace`: the requests of all gateways, and where their time goes.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, moment, print_table, printable};
+use crate::commands::output::{bytes, moment, print_table, printable, printable_json};
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use ringfort_admin_api::trace::GetTrace;
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<ExitCode, Failure> {
         }
         for request in &page.requests {
             let line = match args.admin.json {
-                true => serde_json::to_string(request).map_err(Failure::failed)?,
+                true => printable_json(&serde_json::to_string(request).map_err(Failure::failed)?),
                 false => printable(&line(request)).into_owned(),
             };
             match writeln!(std::io::stdout(), "{line}") {

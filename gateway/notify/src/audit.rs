@@ -1,6 +1,6 @@
 //! Sends the audit log to a target, through a bounded queue in memory. A record is delivered at least once, or counted as lost.
 
-use crate::definition::{StoredTarget, to_config};
+use crate::definition::StoredTarget;
 use crate::{Notifier, TargetClient};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -36,15 +36,12 @@ struct Queue {
 }
 
 impl AuditTarget {
-    /// # Errors
-    /// What is wrong with the definition.
-    pub fn new(name: String, definition: Option<TargetDefinition>) -> Result<Arc<Self>, String> {
-        definition.as_ref().map(to_config).transpose()?;
-        Ok(Arc::new(Self {
+    pub fn new(name: String, definition: Option<TargetDefinition>) -> Arc<Self> {
+        Arc::new(Self {
             name,
             definition,
             queue: Mutex::default(),
-        }))
+        })
     }
 
     /// Never waits for the target.
@@ -130,7 +127,9 @@ impl Notifier {
 
     async fn audit_client(&self, to: &AuditTarget) -> Result<Arc<TargetClient>, DefinitionError> {
         if let Some(definition) = &to.definition {
-            return self.connect(definition).map(Arc::new);
+            let why = "set it to a URL without credentials, and AUTH_TOKEN to a header's value";
+            let client = self.connect(definition).map(Arc::new);
+            return client.map_err(|_| DefinitionError::Invalid(why.to_owned()));
         }
         let connect = |_, target: StoredTarget| self.connect(&target.0);
         let (clients, stored) = (&self.clients, self.definitions());

@@ -1,7 +1,6 @@
 //! Connects the audit log to its targets.
 
 use super::{Parts, Plan, Process};
-use crate::failure::Failure;
 use crate::settings::minio_variables::MinioVariables;
 use ringfort_admin_api::{doctor::AUDIT_JOB, target::TargetDefinition};
 use ringfort_catalog::audit::{AUDIT_SINK, AuditRecord};
@@ -9,24 +8,25 @@ use ringfort_gateway::config::AuditTarget;
 use tokio::time::{Duration, Instant, sleep};
 
 impl Plan {
-    /// Adds the audit webhooks that MinIO's variables enable.
-    pub(crate) fn add_webhooks(&mut self, variables: &mut MinioVariables) -> Result<(), Failure> {
+    /// Adds the audit webhooks that MinIO's variables enable. Mistakes must not stop an upgraded store, so `doctor` reports them.
+    pub(crate) fn add_webhooks(&mut self, variables: &mut MinioVariables) {
         for suffix in variables.suffixes("MINIO_AUDIT_WEBHOOK_ENABLE") {
             let name = |part| format!("MINIO_AUDIT_WEBHOOK_{part}{suffix}");
-            if variables.take_switch(&name("ENABLE"))? {
+            let switch = variables.take_switch(&name("ENABLE"));
+            let switch = switch.inspect_err(|error| tracing::warn!("{error}"));
+            if switch.unwrap_or(false) {
                 let definition = TargetDefinition {
                     url: variables.take(&name("ENDPOINT")).unwrap_or_default(),
-                    token: variables.take(&name("AUTH_TOKEN")),
+                    // MinIO adds no scheme here, and a token with a space gets none.
+                    token: variables.take(&name("AUTH_TOKEN")).map(|it| it + " "),
                     // MinIO's receivers check no signature.
                     signing_secret: Some(hex::encode(self.environment.random_id())),
                     ..TargetDefinition::default()
                 };
-                let refuse = |why| Failure::usage(format!("{}: {why}", name("ENDPOINT")));
                 let target = AuditTarget::new(name("ENDPOINT"), Some(definition));
-                self.audit_targets.push(target.map_err(refuse)?);
+                self.audit_targets.push(target);
             }
         }
-        Ok(())
     }
 }
 

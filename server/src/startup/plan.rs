@@ -42,12 +42,9 @@ impl Plan {
         flags: GatewayFlags,
         drain: DrainOptions,
     ) -> Result<Self, Failure> {
-        let audit = flags
-            .audit_target
-            .clone()
-            .map(|it| AuditTarget::new(it, None));
+        let audit = flags.audit_target.clone();
         Ok(Self {
-            audit_targets: Vec::from_iter(audit.transpose().map_err(Failure::usage)?),
+            audit_targets: Vec::from_iter(audit.map(|it| AuditTarget::new(it, None))),
             data,
             s3_listen,
             admin_listen,

@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 69] = [
+const KINDS: [(u16, &str); 71] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -391,6 +391,8 @@ const KINDS: [(u16, &str); 69] = [
     (73, "ReportProcess"),
     (120, "ReportTraffic"),
     (121, "ReadTraffic"),
+    (170, "ReportTrace"),
+    (171, "ReadTrace"),
     (130, "SurveyFeeds"),
     (131, "ListOutboxes"),
 ];

@@ -291,6 +291,12 @@ impl Filling {
                 counts: Box::default(),
             }),
             Request::ReadTraffic(ReadTrafficRequest {}),
+            Request::ReportTrace(ReportTraceRequest {
+                gateway: self.text.clone(),
+                kept: vec![(Severity::Slow, TracedRequest::default())],
+                pages: vec![Default::default()],
+            }),
+            Request::ReadTrace(TraceQuery::default()),
             Request::SurveyFeeds(SurveyFeedsRequest {
                 layout_version: self.number,
                 marks: vec![(DiskId(self.id), self.change_mark())],

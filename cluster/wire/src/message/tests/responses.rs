@@ -344,6 +344,8 @@ impl Filling {
             Response::ReadTraffic(TrafficHistory(
                 [(self.number, TrafficCounts::default())].into(),
             )),
+            Response::ReportTrace(vec![TraceQuery::default()]),
+            Response::ReadTrace(TracePage::default()),
             Response::SurveyFeeds(SurveyFeedsReply {
                 disks: vec![DiskFeeds {
                     disk: DiskId(self.id),
