@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// A move that takes longer than this is logged.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 /// Waits until the layout names the node, and makes it name the node's disks. Ends when that is done, or when `shutdown`
 /// turns true.
@@ -58,7 +58,7 @@ pub async fn announce_arrival(
             let Some(advice) = arrival.advice(&layout, proof(&layout)) else {
                 return;
             };
-            if began.elapsed() > PATIENCE && advice != told {
+            if began.elapsed() > WARN_AFTER && advice != told {
                 tracing::warn!("{advice}");
                 told = advice;
             }
