@@ -381,3 +381,29 @@ def test_a_key_that_was_perhaps_deleted_waits_for_the_printed_command(tmp_path: 
         print(listed, ringfort(*shlex.split(listed.split("To keep it: ringfort ")[1]), *at))
         assert key in json.dumps(cluster.admin("key", "list"))
         assert plan()["restore"]["unconfirmed"] == []
+
+
+@pytest.mark.long
+def test_a_copy_from_before_a_reinstall_gets_the_new_identity(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3, disks=2) as (cluster, s3):
+        node, data, disks = cluster.nodes[2], tmp_path / "n3", [tmp_path / f"n3-disk{it}" for it in range(2)]
+        node.terminate()
+        for disk in disks:
+            copy(disk, tmp_path / "backup" / disk.name)
+        shutil.rmtree(data)
+        token = cluster.admin("cluster", "token", "--role", "node", "--replace", "n3")["token"]
+        node.restart_argv += ["--join", token]
+        cluster.restart(node)
+        wait_until(lambda: len(cluster.status()["nodes"]) == 3 and cluster.is_whole(), "the replacement", 60)
+        for process in cluster.processes:
+            process.kill()
+        for folder in (data, *disks):
+            shutil.rmtree(folder)
+        for disk in disks:
+            (tmp_path / "backup" / disk.name).rename(disk)
+        for name in ("layout", "authority.key", "authority.crt", "admin-token"):
+            copy(tmp_path / "n1" / name, data / name)
+        for it in cluster.nodes:
+            ringfort("cluster", "restore", "--atomic", "--data", tmp_path / it.name, *cluster._disks(it.name))
+        recover_as_doctor_says(cluster)
+        check(s3)

@@ -16,20 +16,17 @@ pub const LEVEL: Level = Level(5);
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 
 /// The lowest era of a restore: the minutes since 2026. A backup does not know the eras that followed it.
-#[must_use]
 pub fn earliest_era(now_ms: u64) -> Era {
     let minutes = now_ms.saturating_sub(1_767_225_600_000) / 60_000;
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
 }
 
 /// Whether a member with this join epoch merges all copies before it votes.
-#[must_use]
 pub fn merges(joined: Epoch) -> bool {
     begins_empty(Epoch(joined.0.saturating_add(2)))
 }
 
 /// Whether a restore has placed any of a layout's members.
-#[must_use]
 pub fn is_restored(layout: &Layout) -> bool {
     let mut members = layout.rows.iter().flat_map(|row| row.deciders());
     members.any(|member| merges(member.joined))
@@ -65,7 +62,6 @@ pub fn restore(
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PastRow {
     pub epoch: Epoch,
-    /// When the disk had joined.
     pub joined: Epoch,
     /// The members by slot, and then those that were joining.
     pub holders: Vec<DiskId>,
@@ -103,7 +99,6 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
 
 /// Whether a row, which these disks hold at these ballots, may have been deleted and its tombstone dropped. That raises the floor
 /// above the row, and above the floor of every earlier copy.
-#[must_use]
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
     let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
     let floors = copies.iter().filter(holds).map(|copy| copy.floor);

@@ -9,7 +9,6 @@ use ringfort_ring::restore::PastRow;
 use ringfort_wire::message::RestoreMark;
 use std::path::Path;
 
-/// The folder's name.
 pub const FOLDER: &str = "member";
 const MARK: &str = "member/restored";
 const FORMAT_VERSION: u8 = 1;
@@ -64,7 +63,6 @@ pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
     Ok(checksummed::look(&path, |it| decode(it).map_err(damaged))?.unwrap_or_default())
 }
 
-/// Replaces it.
 pub fn write_mark(disk: &Path, mark: &RestoreMark) -> Result<(), FileError> {
     let body = postcard::to_allocvec(mark).expect("a mark is plain data");
     let framed = file::frame(Kind::Restored, FORMAT_VERSION, &body);

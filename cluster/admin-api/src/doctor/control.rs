@@ -214,6 +214,7 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         if !disks.is_empty() {
             findings.retain(|it| it.code != DiskClosed || disks.iter().all(|d| d.1.id != it.about));
             findings.retain(|it| STUCK.iter().all(|code| it.code != *code));
+            findings.retain(|it| it.code != RemovedNodeRunning);
             let what = format!("Restored copies {state}, on {} of the disks.", disks.len());
             let finding = problem(code, "", what, remedy).risking("Requests get 503 meanwhile.");
             findings.push(finding.passing());

@@ -53,7 +53,9 @@ pub(super) fn unready(base: &Layout, loss: &Loss, copies: &Copies) -> Vec<String
                 format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore` there, and start it again")
             }),
             None => Some(format!(
-                "disk {id} of {name} is not open: wait while its index is rebuilt, or give it up if it is lost"
+                "disk {id} of {name} is not open: wait while its index is rebuilt, or give it up if it is lost. If the copy is \
+                 from before {name} was reinstalled, empty its --data folder but for the disks, copy `layout`, `authority.*` and \
+                 `admin-token` there from the newest copy, and repeat `ringfort cluster restore` with --disk"
             )),
         }
     });

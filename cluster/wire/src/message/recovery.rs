@@ -100,7 +100,6 @@ pub struct SurveyCopyReply {
 pub struct RestoreMark {
     /// Whether it has applied no layout since.
     pub is_pending: bool,
-    /// The revocations that the copy knew.
     pub revoked: BTreeSet<NodeId>,
     /// Where it was a full member.
     pub rows: BTreeMap<PartitionId, PastRow>,

@@ -6,7 +6,7 @@ use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
-use ringfort_types::catalog::set_aside;
+use ringfort_types::catalog::{UNCONFIRMED_PREFIX as ASIDE, set_aside};
 use ringfort_types::id::{BucketId, Payload, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RestoreMark, ScanRowsRequest};
@@ -112,6 +112,7 @@ impl Merge<'_> {
 }
 
 fn is_doubted(survey: &Survey, (key, id, held): &Listed) -> bool {
-    let is_internal = key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
+    let is_aside = key.bucket == BucketId::SYSTEM && key.key.as_str().starts_with(ASIDE);
+    let is_internal = is_aside || key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
     !is_internal && (survey.copies.get(id)).is_some_and(|it| is_perhaps_deleted(it, held))
 }
