@@ -94,6 +94,13 @@ impl RequestLog {
         self.version.clone_from(&routed.version);
     }
 
+    pub(super) fn record_error(&mut self, status: u16, code: &'static str, message: &str) {
+        self.code = code;
+        if matches!(status, 500 | 503) {
+            self.timeline.0.lock().cause.get_or_insert(message.into());
+        }
+    }
+
     pub(super) fn record_key(&mut self, key: &Arc<AccessKey>, is_verified: bool) {
         if is_verified {
             self.access_key_id = Some(key.id.clone());

@@ -64,7 +64,7 @@ pub(super) async fn answer(
         Err(error) => Err(error),
     };
     let Reply { status, body } = replied.unwrap_or_else(|error| {
-        audit.code = error.code;
+        audit.record_error(error.status, error.code, &error.message);
         error.reply(&audit.request_id)
     });
     let mut answer = Response::new(ResponseBody::Full(body.into()));

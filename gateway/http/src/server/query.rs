@@ -58,7 +58,7 @@ pub(super) async fn answer(
     let response = match run(gateway, connection, service, parts, incoming, audit).await {
         Ok((action, reply)) => query_api::answer(service, action, &reply, &audit.request_id),
         Err(error) => {
-            audit.code = error.code;
+            audit.record_error(error.status, error.code, &error.message);
             query_api::refusal(service, &error, &audit.request_id)
         }
     };

@@ -152,13 +152,8 @@ async fn respond(
         Box::pin(progress.discard_rest()).await;
     }
     progress.abandon_rest();
-    audit.code = handled
-        .as_ref()
-        .err()
-        .map_or(audit.code, |error| error.code.as_str());
-    if let Some(error) = (handled.as_ref().err()).filter(|it| matches!(it.status(), 500 | 503)) {
-        let cause = &mut audit.timeline.0.lock().cause;
-        cause.get_or_insert_with(|| error.message.to_string());
+    if let Err(error) = &handled {
+        audit.record_error(error.status(), error.code.as_str(), &error.message);
     }
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);

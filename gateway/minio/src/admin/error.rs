@@ -9,7 +9,7 @@ use serde_json::json;
 /// Why a call was refused, or has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminError {
-    status: u16,
+    pub status: u16,
     /// The code that clients act on.
     pub code: &'static str,
     /// The reason, for people.
