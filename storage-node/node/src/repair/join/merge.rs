@@ -29,7 +29,6 @@ const UNREADABLE: [NodeErrorCode; 2] = [NodeErrorCode::Corrupt, NodeErrorCode::I
 
 type MergeResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// The merge of some partitions into one disk.
 struct Merge<'a> {
     joiner: &'a Joiner,
     disk: &'a DiskReplica,
