@@ -175,7 +175,8 @@ fn a_clone_without_the_disk_ends_no_replica() {
         clone.crash(false);
         clone.moved_from = Some("n1:9010".into());
         *cluster.machines[0].lock() = clone;
-        assert_eq!(rest(&cluster).await.disks[0].standing, DiskStanding::Out);
+        let old = before.disks.iter().position(|it| it.node == 0).unwrap();
+        assert_eq!(rest(&cluster).await.disks[old].standing, DiskStanding::Out);
     });
 }
 
