@@ -16,7 +16,7 @@ pub(crate) struct RestoreArgs {
     /// A disk's folder (repeatable) [default: those that --data remembers]
     #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
     disk: Vec<PathBuf>,
-    /// The copy was made under `ringfort backup pin`: check it, and DELETE what was written after the pin
+    /// The copy was made under `ringfort backup pin`: check it, and set aside what was written after the pin
     #[arg(long)]
     to_pin: bool,
     /// The disks are the originals, a snapshot, or a copy made while the process was stopped
@@ -57,7 +57,9 @@ fn print(report: &RestoreReport, kind: CopyKind) {
     }
     match (kind, report.pinned_at_ms.map(moment)) {
         (CopyKind::Pinned, Some(at)) => {
-            anstream::println!("Checked the disks, and returned them to the pin of {at}.")
+            anstream::println!(
+                "Checked the disks, and returned them to the pin of {at}. Later writes are UNDONE, and kept in their files unpinned-*: delete those once you have checked the store."
+            )
         }
         (CopyKind::Atomic, _) => anstream::println!(
             "Marked the disks as restored. With --atomic, their records are not checked."

@@ -85,7 +85,7 @@ impl PinSlot {
         let has_file = names.iter().any(|name| name == PIN_NAME);
         let pin = has_file.then(|| PinFile::read(disk));
         let status = pin.flatten().map(|it| it.status);
-        // Once a restored disk has run, a second return to its pin would delete new data.
+        // Once a restored disk has run, a second return to its pin would undo new writes.
         let status = status.filter(|it| it.state != PinState::Restored);
         if has_file && status.is_none() {
             PinFile::remove(disk).map_err(io_failure("remove a pin"))?;

@@ -198,10 +198,17 @@ impl DiskCopy {
         let there = self.log.segments();
         if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
             horizon = pin.horizon;
+            let names = disk.list()?;
             // Older ones too: a copy that deletes nothing keeps what compaction has removed.
             let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
             for number in there.iter().filter(is_other) {
-                disk.remove(&segment_name(*number))?;
+                // They may hold the only copy of later writes.
+                let name = segment_name(*number);
+                let mut aside = format!("unpinned-{name}");
+                while names.contains(&aside) {
+                    aside.push('+');
+                }
+                disk.rename(&name, &aside)?;
             }
         }
         for (number, gap) in &self.gaps {

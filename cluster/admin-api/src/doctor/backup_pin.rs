@@ -14,7 +14,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             "The disks are pinned for a backup, and free no space until {}.",
             moment(pin.until_ms)
         );
-        let remedy = "Once the copy has ended, run `ringfort backup unpin`.";
+        let remedy = "Once the copy has ended, run `ringfort backup unpin`. If this store is that copy, stop it and run `ringfort cluster restore --to-pin`.";
         findings.push(note(FindingCode::BackupPinned, "backup", what, remedy));
     }
     if let Some(pin) = find(PinState::Broken).or_else(|| find(PinState::Expired)) {
@@ -22,7 +22,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             "The backup's pin of {} ended before anybody released it.",
             moment(pin.at_ms)
         );
-        let remedy = "Run `ringfort backup unpin`, which says why. Then pin and copy again.";
+        let remedy = "Run `ringfort backup unpin`, which says why. Then pin and copy again. If this store is that copy, put it back afresh, and run `ringfort cluster restore --to-pin` before its start.";
         let finding = problem(FindingCode::BackupPinEnded, "backup", what, remedy);
         findings.push(finding.risking("That backup may lack objects of any age."));
     }

@@ -117,6 +117,21 @@ fn a_pinned_copy_returns_to_its_pin_and_does_not_vote() {
 }
 
 #[test]
+fn what_was_written_after_the_pin_can_be_brought_back() {
+    let (disk, engine) = pinned();
+    churn(&engine, 2);
+    let copy = disk.copy_of_synced();
+    restore(&copy, CopyKind::Pinned).unwrap();
+    for aside in copy.list().unwrap() {
+        if let Some(name) = aside.strip_prefix("unpinned-") {
+            copy.rename(&aside, name).unwrap();
+        }
+    }
+    restore(&copy, CopyKind::Live).unwrap();
+    assert_eq!(first_values(&open(&copy).unwrap()), ROWS / 4);
+}
+
+#[test]
 fn a_copy_without_a_pin_loses_old_rows_but_opens() {
     let (disk, engine) = pinned();
     now(engine.unpin(2));
