@@ -28,7 +28,7 @@ pub(crate) struct Inventory {
     pub(crate) run: [u8; 16],
     /// Whether the index is in a folder of its own, unless the disk still has one.
     pub(crate) is_index_moved: bool,
-    /// The segments with live records, and the newest. All later ones are needed too.
+    /// The segments with live records, and the newest. All later ones are needed too. Empty from a restore to the next start.
     pub(crate) segments: Vec<u64>,
 }
 

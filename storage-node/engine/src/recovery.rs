@@ -142,7 +142,7 @@ struct Recovery {
     /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
     /// next start skip the damage without noticing it.
     has_evidence: bool,
-    /// The inventory lists missing segments, and must do so until their loss is recorded.
+    /// The inventory is empty; or it lists missing segments, and must do so until their loss is recorded.
     is_inventory_outdated: bool,
     report: RecoveryReport,
 }
@@ -287,7 +287,8 @@ impl Recovery {
             (inventory.oldest, inventory.run) = (state.stored_stamp, stamp.run);
             inventory.is_index_moved = index.place().is_moved;
             inventory.write(&**disk)?;
-            is_inventory_outdated = !inventory.missing(&numbers).is_empty();
+            is_inventory_outdated =
+                inventory.segments.is_empty() || !inventory.missing(&numbers).is_empty();
         }
         for number in numbers {
             if !state.segments.contains_key(&number) {

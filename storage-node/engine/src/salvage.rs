@@ -189,7 +189,7 @@ impl LogReader {
             })
         });
         let mut missing = by_index.or_else(|why| match Inventory::read(&*self.disk) {
-            Ok(Some(inventory)) => Ok(inventory.missing(&there)),
+            Ok(Some(inventory)) if !inventory.segments.is_empty() => Ok(inventory.missing(&there)),
             _ => Err(why),
         })?;
         missing.extend(newest.saturating_add(1)..=self.synced.segment);

@@ -38,8 +38,8 @@ impl IndexPlace {
         options: &EngineOptions,
         inventory: Option<&Inventory>,
     ) -> Result<(Self, bool), EngineError> {
-        let is_moved = is_moved(&**disk, inventory)?;
-        let apart = options.index_folder.as_ref().filter(|_| is_moved);
+        let may_be_apart = inventory.is_some() && !has_index(&**disk)?;
+        let apart = options.index_folder.as_ref().filter(|_| may_be_apart);
         let place = Self::new(disk, apart, inventory.is_some());
         has_index(&*place.folder).map(|exists| (place, exists))
     }
@@ -50,16 +50,17 @@ fn has_index(folder: &dyn Disk) -> Result<bool, EngineError> {
     Ok(names.iter().any(|name| name == INDEX_NAME))
 }
 
-fn is_moved(disk: &dyn Disk, inventory: Option<&Inventory>) -> Result<bool, EngineError> {
-    Ok(inventory.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
-}
-
-/// Makes the next start build an index on the disk itself, from whatever segments it finds.
+/// Makes the next start build an index from whatever segments it finds.
 pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
+    let had_inventory = INVENTORY_NAMES.iter().any(|name| disk.open(name).is_ok());
     for name in [INDEX_NAME, DOUBT_NAME].into_iter().chain(INVENTORY_NAMES) {
         remove_if_there(disk, name)?;
     }
     disk.create(DOUBT_NAME, 0)?;
+    if had_inventory {
+        // An empty one lets that start build the index in its own folder: the disk may have no room for it.
+        Inventory::default().write(disk).map_err(io::Error::other)?;
+    }
     disk.sync_directory()
 }
 
@@ -69,7 +70,7 @@ impl Engine {
     /// # Errors
     /// `Io` if a system call fails.
     pub fn is_index_moved(disk: &dyn Disk) -> Result<bool, EngineError> {
-        is_moved(disk, Inventory::read(disk)?.as_ref())
+        Ok(Inventory::read(disk)?.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
     }
 
     /// Gives the disk an inventory and an aligned index, which moves to [`EngineOptions::index_folder`]. Needs feature level 5.
@@ -111,5 +112,33 @@ impl Store {
     /// Whether the index's lists may use space. They give way to compaction if they share its disk.
     pub(crate) fn has_room_for_lists(&self, free_min_bytes: u64) -> bool {
         self.ask_free_bytes() >= free_min_bytes || self.index.place().is_moved
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::testing::{create, write_rows};
+
+    #[tokio::test]
+    async fn a_forgotten_index_is_rebuilt_in_its_folder_if_there_is_one() {
+        let (disk, ssd) = (SimulatedDisk::new(1), SimulatedDisk::new(2));
+        let engine = create(&disk);
+        engine.upgrade_index(None).await.unwrap();
+        write_rows(&engine, 0..10);
+        engine.checkpoint().await.unwrap();
+        let mut options = engine.inner.store.options.clone();
+        drop(engine);
+        for has_folder in [true, true, false] {
+            forget_index(&disk).unwrap();
+            options.index_folder = has_folder.then(|| Arc::new(ssd.clone()) as Arc<dyn Disk>);
+            let (engine, report) = Engine::open(Arc::new(disk.clone()), options.clone()).unwrap();
+            assert!(report.index_rebuilt.is_some());
+            assert_eq!(engine.stats().rows, 10);
+            assert_eq!(Engine::is_index_moved(&disk), Ok(has_folder));
+            assert!(!Inventory::read(&disk).unwrap().unwrap().segments.is_empty());
+        }
     }
 }
