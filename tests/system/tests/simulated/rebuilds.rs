@@ -505,3 +505,19 @@ fn a_rebuild_without_room_waits_and_ends_once_there_is_room() {
         store.read_all().await;
     });
 }
+
+#[test]
+fn an_empty_pool_stays_while_a_member_is_pinned() {
+    on_coded_cluster(1, 3, "2+1", async |cluster| {
+        let store = Store::new(&cluster, 0).await;
+        let has_pool = |store: &Store| store.cluster.layout().unwrap().live_pools().count() > 0;
+        store.engine(1).pin(1, u64::MAX, None).await.unwrap();
+        let (class, code, zones) = (None, None, Vec::new());
+        let retire = LayoutChange::SetCode { class, code, zones };
+        cluster.operator.change(retire).await.unwrap();
+        sleep(Duration::from_secs(90)).await;
+        assert!(has_pool(&store));
+        store.engine(1).unpin(2).await.unwrap();
+        store.until("the pool is dropped", |it| !has_pool(it)).await;
+    });
+}
