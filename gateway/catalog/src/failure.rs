@@ -217,7 +217,10 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
             ErrorCode::ServiceUnavailable,
             format!("A key is not available: {error}."),
         ),
-        CatalogError::Busy => S3Error::slow_down("too many changes or key lookups at once"),
+        CatalogError::Busy => {
+            Obstacle::Contention.record();
+            S3Error::slow_down("too many changes or key lookups at once")
+        }
         CatalogError::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         CatalogError::BucketNotEmpty => ErrorCode::BucketNotEmpty.into(),
         CatalogError::InvalidState(why) => {

@@ -47,15 +47,16 @@ impl Outcomes {
             &self.reads
         };
         // A client can bring `SlowDown` and conflicts on itself, and a stranger may find a request that trips a bug.
-        let is_throttled =
-            || it.code == ErrorCode::SlowDown.as_str() && it.obstacle != Some(Obstacle::DisksFull);
+        let is_excused = || match it.obstacle {
+            Some(Obstacle::RateLimit | Obstacle::Contention) => true,
+            Some(Obstacle::DisksFull) => false,
+            _ => [ErrorCode::SlowDown.as_str(), "XMinioServerNotInitialized"].contains(&it.code),
+        };
         match it.status {
             // No request waits to count its success.
             ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
             500 if it.is_signed => series.lock().fail(it.cause, it.held),
-            503 if !is_throttled() && it.obstacle != Some(Obstacle::Contention) => {
-                series.lock().fail(it.cause, it.held)
-            }
+            503 if !is_excused() => series.lock().fail(it.cause, it.held),
             _ => {}
         }
     }
@@ -162,6 +163,7 @@ mod tests {
                 Some(Obstacle::Contention),
                 false,
             ),
+            (503, true, "", Some(Obstacle::RateLimit), false),
             (500, false, "InternalError", None, false),
             (500, true, "InternalError", None, true),
             (503, false, "ServiceUnavailable", None, true),

@@ -1,7 +1,6 @@
 //! A gateway tests itself, and leaves the load balancer if it fails where another one passes (docs/internals/design/health.md).
 
 use crate::Gateway;
-use crate::outcomes::Series;
 use ringfort_catalog::CatalogError::{Busy, Write};
 use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
 use ringfort_wire::link::Pulse;
@@ -77,16 +76,16 @@ impl Gateway {
             };
             if let Err(why) = result {
                 outcomes.probes.lock().fail(&why, Duration::ZERO);
-                let leaves =
-                    outcomes.report().probes.is_some() && self.can_another_serve(can_read).await;
+                let leaves = outcomes.report().probes.is_some()
+                    && self.requests.available_permits() > 0
+                    && self.can_another_serve(can_read).await;
                 let why = "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
                 sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
                 continue;
             }
-            let mut passed = Series::default();
-            passed.succeed();
-            *outcomes.probes.lock() = passed;
+            *outcomes.probes.lock() = Default::default();
+            outcomes.probes.lock().succeed();
             *outcomes.unfit.lock() = None;
             (passed_at, writes) = (Instant::now(), false);
             if !had_passed {

@@ -53,8 +53,9 @@ export const presentDisks = (node: Node) =>
   node.disks.filter((disk) => !(disk.is_absent && disk.standing === "out" && disk.partitions === 0));
 
 /** Whether a disk of a running node has failed, or was given up. A full one only needs room. */
-export const needsReplacing = (disk: Disk, node: Node, { bad_disks }: Status) =>
+export const needsReplacing = (disk: Disk, node: Node, { bad_disks, partitions }: Status) =>
   node.is_reachable &&
+  partitions.without_quorum === 0 &&
   disk.is_in_layout &&
   !disk.must_be_kept &&
   (disk.is_absent ||

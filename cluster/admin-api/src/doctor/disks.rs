@@ -188,7 +188,7 @@ fn remedy_for_dead(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -
              apply --remove {short}`."
         ),
         (false, 1..)
-            if !is_out && (status.partitions.without_quorum > 0 || status.may_need_old_disks()) =>
+            if status.partitions.without_quorum > 0 || (!is_out && status.may_need_old_disks()) =>
         {
             format!(
                 "Check the device and its mount, then restart {node}. Do not empty or replace it: it may hold the last copy of some \
