@@ -32,7 +32,7 @@ async fn answer(version: &str, document: Option<String>) -> String {
         end_with_connection(&mut answer, request.version());
         let mark = ConnectionState::new(String::new(), None).mark();
         let held = (mark, InFlight::request(), None);
-        let answer = answer.map(|body| OutgoingBody::new(body, "CopyObject", String::new(), held));
+        let answer = answer.map(|body| OutgoingBody::new(body, "CopyObject", None, held));
         std::future::ready(Ok::<_, Infallible>(answer))
     });
     let serving = http1::Builder::new().serve_connection(TokioIo::new(server), service);
