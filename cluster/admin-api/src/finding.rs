@@ -114,7 +114,7 @@ findings! {
     ProbeFailing = "probe-failing", Serving, [SameSubject(&[CertificateInvalid, NodeCutOff]), Any(QUORUM), Any(&[ClocksAstray])],
         "Read its log, and check its network. If that shows nothing, restart it.";
     /// Clients' requests keep failing with 500 or 503.
-    RequestsFailing = "requests-failing", Serving, [SameSubject(&[ProbeFailing]), Any(QUORUM), Any(FAIL_REQUESTS)],
+    RequestsFailing = "requests-failing", Serving, [SameSubject(&[ProbeFailing]), Any(QUORUM), Any(FAIL_REQUESTS), Any(&[ClocksAstray])],
         "Remove the cause that it quotes. The log of that process names the requests.";
     /// A TLS certificate has expired, or is not valid yet.
     CertificateInvalid = "certificate-invalid", Serving, [SameSubject(&[ClockWrong])], "Renew it. The process reloads its files.";

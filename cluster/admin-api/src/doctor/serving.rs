@@ -58,8 +58,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let may_serve = running(status).any(|it| it.report.s3.is_some() || it.report.nodes.is_empty());
     if !may_serve && unreported(status).is_none() && status.nodes.iter().any(has_listened) {
         let remedy = "Start a gateway, or restart a node with --s3-listen: a node does not remember that flag.";
-        findings
-            .push(problem(S3NotServed, "", "No process serves S3.".to_owned(), remedy).passing());
+        findings.push(problem(S3NotServed, "", "No process serves S3.".into(), remedy).passing());
     }
 }
 
