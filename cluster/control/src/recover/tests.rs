@@ -66,7 +66,7 @@ impl Service for Behind {
                     serving,
                 }),
                 // Nobody has lost state; who does not say is asked no further.
-                Request::SyncStatus(_) => {
+                Request::SyncStatus(_) | Request::ListProcesses(_) => {
                     return Err(NodeError::new(NodeErrorCode::Unavailable, "not now"));
                 }
                 other => panic!("{}", other.name()),

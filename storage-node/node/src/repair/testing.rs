@@ -127,6 +127,9 @@ pub(crate) fn rot_head_of_sevens(folder: &std::path::Path) {
     let mut damaged = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
+        if path.is_dir() {
+            continue;
+        }
         let bytes = std::fs::read(&path).unwrap();
         if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
             let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
