@@ -13,6 +13,7 @@ use ringfort_objects::Objects;
 use ringfort_objects::damage::DamageLog;
 use ringfort_objects::tier_store::TierStores;
 use ringfort_replication::Replicator;
+use ringfort_s3::error::S3Error;
 use ringfort_s3::sigv4::Verifier;
 use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
@@ -42,6 +43,7 @@ pub struct Gateway {
     pub(crate) listeners: Arc<Semaphore>,
     /// Limits the batch uploads, each of which holds its archive in memory.
     pub(crate) archives: Semaphore,
+    unverified_bodies: Semaphore,
     tasks: Arc<TaskRegistry>,
     /// A random id of this process: the second half of a request's name.
     host_id: String,
@@ -100,6 +102,7 @@ impl Gateway {
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             archives: Semaphore::new(ARCHIVES_MAX),
+            unverified_bodies: Semaphore::new(config.requests_max.div_ceil(2)),
             tasks: Arc::default(),
             host_id: hex::encode(id),
             is_draining: watch::Sender::new(false),
@@ -134,6 +137,7 @@ impl Gateway {
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
             archives: Semaphore::new(0),
+            unverified_bodies: Semaphore::new(0),
             tasks: Arc::clone(&self.tasks),
             host_id: self.host_id.clone(),
             is_draining: watch::Sender::new(false),
@@ -144,6 +148,17 @@ impl Gateway {
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
+    }
+
+    /// Reads a body that comes before its signature can be checked. Strangers who send theirs slowly must leave room for others.
+    pub(crate) async fn read_unverified<T>(
+        &self,
+        read: impl Future<Output = Result<T, S3Error>>,
+    ) -> Result<T, S3Error> {
+        let Ok(_permit) = self.unverified_bodies.try_acquire() else {
+            return Err(S3Error::slow_down("this gateway is reading too many forms"));
+        };
+        read.await
     }
 
     /// Long-running requests.

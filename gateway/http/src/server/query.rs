@@ -73,7 +73,9 @@ async fn run(
     incoming: RequestBody,
     audit: &mut RequestLog,
 ) -> Result<(&'static str, Reply), QueryError> {
-    let body = incoming.whole(FORM_BYTES_MAX).await?;
+    let body = gateway
+        .read_unverified(incoming.whole(FORM_BYTES_MAX))
+        .await?;
     let key = match parts.headers.contains_key(AUTHORIZATION) {
         false => None,
         true => {
