@@ -1,9 +1,11 @@
 """`doctor` has a problem while clients cannot use the store, and none after the cure."""
 
 import os
+import selectors
+import socket
 import subprocess
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -152,3 +154,16 @@ def test_a_removed_node_that_starts_again_is_a_problem(pair: Cluster) -> None:
     await_problem(pair, "removed-node-running")
     node.terminate()
     await_served(pair)
+
+
+def test_strangers_who_never_finish_their_forms_leave_room_for_clients(store: Store) -> None:
+    host, port = store.start().endpoint.split(":")
+    head = b"POST / HTTP/1.1\r\nHost: s3\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 99\r\n\r\nAction="
+    with ExitStack() as stack, selectors.DefaultSelector() as answers:
+        for _ in range(520):
+            stranger = stack.enter_context(socket.create_connection((host, int(port))))
+            stranger.sendall(head)
+            answers.register(stranger, selectors.EVENT_READ, stranger)
+        (first, _), *_ = wait_until(lambda: answers.select(0), "a refusal", 30)
+        assert first.data.recv(12) == b"HTTP/1.1 503"
+        store.s3().create_bucket(Bucket="served")
