@@ -240,7 +240,10 @@ impl KeyTask<'_> {
         let Top::Object(there) = top else {
             let has_deleted =
                 self.work.purged.is_some() || next.is_some_and(|it| it.object.is_none());
-            return has_deleted && covers_copy(top, memory);
+            // A version that is deleted for good takes the record of its copy with it.
+            let covers_purged = !self.link.has_cursors()
+                && matches!(top, Top::Marker { beneath: Some(it), .. } if self.work.has_purged(&it.etag, None));
+            return covers_purged || (has_deleted && covers_copy(top, memory));
         };
         let mut objects = versions.iter().filter_map(|it| it.object.as_ref());
         let next = next.and_then(|it| it.object.as_ref());
