@@ -174,8 +174,11 @@ fn the_index_of_a_copy_is_rebuilt() {
 #[test]
 fn a_disk_that_is_behind_its_index_does_not_open() {
     let (engine, disk, ssd) = moved();
+    // Begins a segment, so that only its end will be missing.
+    write(&engine, row(&object("first"), 20, 15_000)).unwrap();
     let earlier = disk.copy_of_synced();
-    fill(&engine, 20);
+    write(&engine, row(&object("later"), 20, 0)).unwrap();
+    assert_eq!(segments(&earlier), segments(&disk));
     now(engine.checkpoint()).unwrap();
     drop(engine);
     let opened = Engine::open(shared(&earlier), with_folder(&ssd));

@@ -451,6 +451,7 @@ fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
         write(&engine, new).unwrap();
         assert!(!engine.is_full());
         while now(engine.compact_once(1 << 20)).unwrap().has_more {}
+        assert!(engine.free_bytes() > engine.reserve_bytes() * 3 / 2);
     };
     (0..keys).for_each(|number| put(number, LEN));
     (0..overwrites).for_each(|_| put(random.below(keys), LEN));
