@@ -61,6 +61,28 @@ impl Recovery {
         Scanner::new(segment, offset, verifies).map_err(io_failure("scan a segment"))
     }
 
+    /// Whether a disk has gone back in time without its index. The survey begins at the checkpoint, so if it finds nothing there,
+    /// the log may end sooner.
+    fn ends_before_checkpoint(
+        &self,
+        segment: &SegmentFile,
+        survey: &LogSummary,
+    ) -> Result<bool, EngineError> {
+        let is_unproven = self.store.anchor.lock().facts.synced < self.from
+            && survey.ends.get(&self.from.segment) == Some(&(self.from.offset, false));
+        if !is_unproven || !self.store.index.place().is_moved {
+            return Ok(false);
+        }
+        let cannot = || io_failure("scan a segment");
+        let (mut scanner, mut end) = (Scanner::new(segment, 0, false).map_err(cannot())?, 0);
+        while let Some(found) = scanner.next().map_err(cannot())? {
+            if let ScanItem::Bad { to: at, .. } | ScanItem::End { at, .. } = found {
+                end = at.next_multiple_of(COMMIT_ALIGN).max(end);
+            }
+        }
+        Ok(end < self.from.offset)
+    }
+
     /// Tells tears from rot, and returns where to truncate the log, if anywhere. Unidentifiable rot loses the disk.
     pub(super) fn judge(
         &mut self,
@@ -75,6 +97,10 @@ impl Recovery {
             return Err(lost(what, place(known.segment, 0)));
         }
         if !self.is_rebuild {
+            if self.ends_before_checkpoint(&segments[0], survey)? {
+                let what = "the log ends before its index does".to_owned();
+                return Err(lost(what, place(self.from.segment, self.from.offset)));
+            }
             for pair in segments.windows(2) {
                 if pair[1].previous > pair[0].number {
                     let what = "a segment above the checkpoint is missing".to_owned();
