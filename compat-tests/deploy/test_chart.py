@@ -150,6 +150,15 @@ def test_probes_use_tls_if_gateways_do():
         assert any(entry["name"] == "RINGFORT_TLS_CERT" for entry in container["env"]) == bool(secret)
 
 
+def test_the_index_gets_a_volume_of_its_own():
+    nodes = rendered("store", nodes={"indexStorage": "10Gi", "indexStorageClass": "ssd"})["StatefulSet", "store-node"]["spec"]
+    (_, claim), (container,) = nodes["volumeClaimTemplates"], nodes["template"]["spec"]["containers"]
+    assert (claim["spec"]["storageClassName"], claim["spec"]["resources"]) == ("ssd", {"requests": {"storage": "10Gi"}})
+    (mount,) = (it for it in container["volumeMounts"] if it["name"] == claim["metadata"]["name"])
+    assert {"name": "RINGFORT_INDEX_DIR", "value": mount["mountPath"]} in container["env"]
+    assert "index" not in str(rendered("store")["StatefulSet", "store-node"])
+
+
 def test_the_usual_values_arrive_and_change_nothing_immutable():
     plain, usual = rendered("store"), rendered("store", **USUAL)
     for name, given in zip(PODS, (USUAL["nodes"], USUAL["gateways"]), strict=True):

@@ -23,6 +23,9 @@ nodes:
   count: 3
   # Fixed at the installation: Kubernetes refuses a change. To grow a volume, edit its PersistentVolumeClaim.
   storage: 100Gi
+  # A second volume for the index, such as 10Gi of a class of SSDs. Empty: the index stays with the data. Also fixed.
+  indexStorage: ""
+  indexStorageClass: ""
   # true, for production: a pod waits rather than share a machine with another node. false: it only avoids that.
   onePerMachine: false
   topologySpreadConstraints: []

@@ -88,6 +88,9 @@ spec:
             {{- if .Values.code }}
             - {name: RINGFORT_CODE, value: "{{ .Values.code }}"}
             {{- end }}
+            {{- if .Values.nodes.indexStorage }}
+            - {name: RINGFORT_INDEX_DIR, value: /index}
+            {{- end }}
             {{- if .Values.zoneFrom }}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: {{ toJson .Values.zoneFrom }}}}
@@ -116,6 +119,9 @@ spec:
           resources: {{ toJson .Values.nodes.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if .Values.nodes.indexStorage }}
+            - {name: index, mountPath: /index}
+            {{- end }}
             - {name: shell, mountPath: /shell, readOnly: true}
             - {name: script, mountPath: /script, readOnly: true}
             - {name: keys, mountPath: /keys, readOnly: true}
@@ -137,3 +143,14 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.nodes.storage }}}
+    {{- if .Values.nodes.indexStorage }}
+    - metadata:
+        name: index
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- if .Values.nodes.indexStorageClass }}
+        storageClassName: {{ .Values.nodes.indexStorageClass }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.nodes.indexStorage }}}
+    {{- end }}
