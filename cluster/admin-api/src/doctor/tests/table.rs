@@ -176,7 +176,6 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
                 name: "n2".into(),
                 ..Default::default()
             };
-            process.report.clock_ms = it.at_ms;
             process.report.arrival = Some("n2 needs a majority".into());
             it.processes.push(process);
         }
