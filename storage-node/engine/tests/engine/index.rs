@@ -153,7 +153,14 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
         let renewed = with_turns(engine.renew_index(None), &mut disturb);
         // Eight failures in a row would close the disk.
         drop(now(engine.checkpoint()));
-        let walked = with_turns(engine.walk_index(None), &mut disturb);
+        // Each failure may make the walk begin again, so its last attempt needs some quiet.
+        let mut turns = 0;
+        let walked = with_turns(engine.walk_index(None), || {
+            turns += 1;
+            if turns < 8 {
+                disturb();
+            }
+        });
         let stats = engine.stats();
         if stats.is_lost {
             // It was a sync.
