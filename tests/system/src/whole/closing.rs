@@ -125,6 +125,10 @@ impl<'a> Closing<'a> {
                 let restored = Box::pin(restored).await.map_err(|it| it.to_string());
                 report.check(Promise::Restores, restored.clone());
                 restored?;
+                // Its client has just deleted its objects. A disk that has left their partition may still hold them.
+                let bucket = self.buckets().await?.remove("restored");
+                let bucket = bucket.ok_or("a restored bucket is not listed")?;
+                self.await_gone(Gone::RowsOf(bucket), 0).await?;
                 self.cluster.world.trace.begin("closing");
             }
             let breaches = extraction::check(self.cluster, served, is_damaged).await;
