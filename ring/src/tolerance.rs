@@ -2,6 +2,7 @@
 
 use crate::assign::Caps;
 use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
+use crate::quorum::majority;
 use alloc::vec::Vec;
 
 /// How many failures of one kind are survived, whichever disks, nodes or zones they hit.
@@ -97,6 +98,11 @@ impl Layout {
         let entry = self.nodes.get(usize::from(node));
         (node, entry.map_or("", |entry| entry.zone.as_str()))
     }
+}
+
+/// How many zones a control set of `size` nodes can lose, given the zones of its members that are up.
+pub fn control_zones<'a>(size: usize, zones: impl Iterator<Item = &'a str> + Clone) -> usize {
+    domains_within(zones.clone().count().saturating_sub(majority(size)), zones)
 }
 
 /// How many of the largest domains together have no more than `spare` members.

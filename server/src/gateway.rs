@@ -60,10 +60,14 @@ with_gateway_settings! { with_nothing_else! {
         /// The gateway's name [default: gateway- and 8 digits of its id]
         #[arg(long, env = "RINGFORT_NAME")]
         name: Option<String>,
+        /// The gateway's zone: reads prefer the nodes in it
+        #[arg(long, env = "RINGFORT_ZONE")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        zone: Option<String>,
         /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
         #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
         #[serde(skip_serializing_if = "Vec::is_empty")]
-         peer: Vec<String>,
+        peer: Vec<String>,
         /// The join token; needed only to join a cluster
         #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]
         join: Option<String>,
@@ -118,7 +122,8 @@ impl ProcessKind for GatewayProcess {
         let admin_listen = or_loopback(args.admin_listen, 9001);
         let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
         let s3 = Some(("--listen", listen));
-        let plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
+        let mut plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
+        plan.coordinator.zone = args.zone.clone().filter(|zone| !zone.is_empty());
         let token = args.join.as_deref();
         let file = args.join_file.as_deref();
         let credentials = Credentials::read(&plan.data, Role::Gateway, token, file)?;

@@ -13,7 +13,7 @@ use crate::commands::output::print_json;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use control::{ControlConstraints, control_for};
+use control::{ControlConstraints, control_for, is_named};
 use moves::until_moved;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
 use ringfort_admin_api::client::AdminClient;
@@ -190,17 +190,28 @@ async fn silent_nodes(client: &AdminClient, is_json: bool) -> Result<Vec<NodeSta
     .await
 }
 
-/// Adds the control set that goes with a new number of replicas, unless the operator chooses one.
+/// Adds the control set that goes with a new number of replicas or new zones, unless the operator chooses one.
 async fn complete(
     changes: &ChangeArgs,
     request: &mut ChangeRequest,
     client: &AdminClient,
     is_json: bool,
 ) -> Result<(), Failure> {
-    let Some(replicas) = changes.replicas.filter(|_| changes.control.is_empty()) else {
+    let keeps_zones = changes.zone.is_empty() && changes.used.is_empty();
+    if !changes.control.is_empty() || (changes.replicas.is_none() && keeps_zones) {
         return Ok(());
-    };
-    let layout = client.call(GetLayout {}).await?;
+    }
+    let (mut layout, replicas) = (
+        client.call(GetLayout {}).await?,
+        changes.replicas.unwrap_or(0),
+    );
+    for Zone(name, zone) in &changes.zone {
+        let named = layout.nodes.iter_mut().filter(|node| is_named(node, name));
+        named.for_each(|node| node.zone.clone_from(zone));
+    }
+    if replicas == 0 && control_for(&layout, 0, &ControlConstraints::default()).is_none() {
+        return Ok(());
+    }
     let silent = silent_nodes(client, is_json).await?;
     let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
     let used = changes.used.iter().map(|name| without_all(name));
@@ -223,6 +234,11 @@ async fn complete(
         );
     }
     if let Some(nodes) = control {
+        let members = layout.nodes.iter().filter(|node| nodes.contains(&node.id));
+        let names = Vec::from_iter(members.map(|node| node.name.as_str())).join(", ");
+        anstream::eprintln!(
+            "The control set becomes {names}. To choose it yourself, add --control."
+        );
         // First, so that it is checked against the nodes as they are now.
         request.changes.insert(0, WantedChange::Control { nodes });
     }

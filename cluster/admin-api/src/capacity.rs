@@ -6,6 +6,7 @@ use ringfort_ring::class::{ClassName, STANDARD};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::{DiskEntry, Layout, Member};
 use ringfort_ring::pool::{ChunkHome, PoolState};
+use ringfort_ring::tolerance::control_zones;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -68,7 +69,18 @@ impl CapacityState {
     /// Of a layout whose members are all up and complete.
     #[must_use]
     pub fn new(layout: &Layout) -> Self {
-        Self::of_sections(layout, &capacity::of(layout), &[])
+        let mut state = Self::of_sections(layout, &capacity::of(layout), &[]);
+        state.count_control(layout, |_| true);
+        state
+    }
+
+    /// A zone cannot fail if the control set would lose its majority: no node could start until the zone returns.
+    pub(crate) fn count_control(&mut self, layout: &Layout, is_up: impl Fn(&str) -> bool) {
+        let members = (layout.control.iter()).filter_map(|at| layout.nodes.get(usize::from(*at)));
+        let zones = members
+            .filter(|it| is_up(&it.name))
+            .map(|it| it.zone.as_str());
+        self.rows.zones = (self.rows.zones).min(control_zones(layout.control.len(), zones) as u64);
     }
 
     /// Of a layout whose members are in these states, and whose disks have this much room.

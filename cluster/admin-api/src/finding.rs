@@ -341,7 +341,7 @@ findings! {
     ControlEven = "control-even", Cluster, [], "Choose an odd number with `ringfort layout apply --control`.";
     /// One node decides the layout, although three could.
     ControlAlone = "control-alone", Cluster, [], "Choose three with `ringfort layout apply --control`.";
-    /// The whole control set is in one zone.
+    /// One zone holds the majority of the control set.
     ControlInOneZone = "control-in-one-zone", Cluster, [], "Spread it with `ringfort layout apply --control`.";
     /// A recovery was started, but is not in effect.
     RecoveryPending = "recovery-pending", Cluster, [], "Repeat `ringfort unsafe-recover`, or end it with `--abandon`.";

@@ -195,6 +195,9 @@ impl ClusterStatus {
                 .first()
                 .map_or(capacity.rows, FaultTolerance::from)
         };
+        capacity.count_control(layout, |name| {
+            self.control.answering.iter().any(|it| it == name)
+        });
         let is_lost = self.replication.lost_chunks > 0
             || self.has_open(&[DamageCause::BodyLost, DamageCause::WrongParity]);
         let unless_lost = |can_fail: FaultTolerance| match is_lost {

@@ -164,18 +164,21 @@ impl Load {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Distance {
     InProcess,
-    Remote,
+    SameZone,
+    OtherZone,
     SlowOrSilent,
 }
 
 impl Coordinator {
-    pub(super) fn distance(&self, (replica, node): (Replica, NodeId)) -> Distance {
+    pub(super) fn distance(&self, place: &Place, (replica, node): (Replica, NodeId)) -> Distance {
         if self.inner.health.is_asked_last(replica, node) {
             Distance::SlowOrSilent
         } else if self.inner.transport.is_local(node) {
             Distance::InProcess
+        } else if place.view.is_far(node) {
+            Distance::OtherZone
         } else {
-            Distance::Remote
+            Distance::SameZone
         }
     }
 
@@ -195,7 +198,7 @@ impl Coordinator {
             recipients.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
         }
         recipients.sort_by_key(|recipient| {
-            let distance = self.distance(*recipient);
+            let distance = self.distance(place, *recipient);
             (
                 distance == Distance::SlowOrSilent,
                 self.inner.health.is_late(recipient.0.disk),

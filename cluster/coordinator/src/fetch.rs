@@ -257,7 +257,7 @@ impl Coordinator {
         recipients.sort_by_cached_key(|recipient| {
             (
                 !should_have(&recipient.0),
-                self.distance(*recipient),
+                self.distance(place, *recipient),
                 read_rank(chunk.id.0, recipient.0.disk),
             )
         });

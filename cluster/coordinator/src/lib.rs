@@ -144,6 +144,8 @@ pub struct CoordinatorOptions {
     pub scan_page: usize,
     /// The bytes per second to which a kind of background work slows down while clients are active.
     pub background_floor_bytes_per_s: u64,
+    /// The zone that reads prefer. `None`: that of the node in this process, if there is one.
+    pub zone: Option<String>,
 }
 
 impl Default for CoordinatorOptions {
@@ -160,6 +162,7 @@ impl Default for CoordinatorOptions {
             busy_from: 4,
             scan_page: 1_000,
             background_floor_bytes_per_s: 32 << 20,
+            zone: None,
         }
     }
 }

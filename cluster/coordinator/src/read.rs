@@ -160,7 +160,7 @@ impl Coordinator {
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
         let asked = recipients[..count].iter().cycle().skip(start).take(count);
         let preferred = asked
-            .min_by_key(|recipient| self.distance(**recipient))
+            .min_by_key(|recipient| self.distance(place, **recipient))
             .map(|(replica, _)| *replica);
         let sends_body = move |replica| match body_from {
             BodyFrom::Nobody => false,
@@ -358,7 +358,7 @@ impl Coordinator {
             .iter()
             .filter_map(|holder| Some((*holder, place.view.node(*holder)?)))
             .collect();
-        holders.sort_by_key(|holder| self.distance(*holder));
+        holders.sort_by_key(|holder| self.distance(place, *holder));
         let ask = |(to, node): (Replica, NodeId)| async move {
             let request = place.read_request(to, bucket, row, true);
             let began = Instant::now();

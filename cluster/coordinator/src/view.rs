@@ -9,7 +9,7 @@ use ringfort_ring::slots::Slots;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 use ringfort_wire::message::ReadRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,6 +22,8 @@ pub(super) const LAYOUT_WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) struct ClusterView {
     pub(super) layout: Arc<Layout>,
     node_of_disk: BTreeMap<DiskId, NodeId>,
+    /// The nodes in this process's zone.
+    neighbours: BTreeSet<NodeId>,
     shares: OnceLock<DiskShares>,
     first_used: Instant,
 }
@@ -70,7 +72,9 @@ impl Place {
 }
 
 impl ClusterView {
-    fn new(layout: Arc<Layout>) -> Self {
+    fn new(layout: Arc<Layout>, zone: Option<&String>) -> Self {
+        let in_zone = layout.nodes.iter().filter(|node| Some(&node.zone) == zone);
+        let neighbours = in_zone.map(|node| node.id).collect();
         let node_of_disk = layout
             .disks
             .iter()
@@ -79,6 +83,7 @@ impl ClusterView {
         Self {
             layout,
             node_of_disk,
+            neighbours,
             shares: OnceLock::new(),
             first_used: Instant::now(),
         }
@@ -90,6 +95,11 @@ impl ClusterView {
 
     pub(super) fn node(&self, replica: Replica) -> Option<NodeId> {
         self.node_of_disk.get(&replica.disk).copied()
+    }
+
+    /// Whether a node is known to be in another zone.
+    pub(super) fn is_far(&self, node: NodeId) -> bool {
+        !self.neighbours.is_empty() && !self.neighbours.contains(&node)
     }
 
     /// Whether a replica is gone for good. One on a node that is out may still return.
@@ -169,7 +179,14 @@ impl Coordinator {
         {
             return Some(view.clone());
         }
-        let view = Arc::new(ClusterView::new(layout));
+        let mut nodes = layout.nodes.iter();
+        let local = nodes.find(|node| self.inner.transport.is_local(node.id));
+        let zone = (self.inner.options.zone.as_ref()).or(local.map(|node| &node.zone));
+        let view = Arc::new(ClusterView::new(Arc::clone(&layout), zone));
+        let has_warned = cached.as_ref().is_some_and(|it| it.neighbours.is_empty());
+        if let Some(zone) = zone.filter(|_| view.neighbours.is_empty() && !has_warned) {
+            tracing::warn!(%zone, "no node is in this gateway's zone, so reads prefer none: compare --zone with `ringfort layout show`");
+        }
         *cached = Some(view.clone());
         Some(view)
     }

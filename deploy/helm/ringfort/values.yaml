@@ -57,8 +57,9 @@ code: ""
 # Fixed at the installation. Empty: the default of the cluster.
 storageClass: ""
 region: us-east-1
-# The field of its pod from which a new node takes its zone: spec.nodeName, or a label such as metadata.labels['example.net/zone'].
-# Replicas are kept in distinct zones. Give nodes that have already joined their zones with `ringfort layout apply --zone`.
+# The field of its pod from which a gateway or a new node takes its zone: spec.nodeName, or a label such as metadata.labels['example.net/zone'].
+# Replicas are kept in distinct zones, and gateways read from their own.
+# Give nodes that have already joined their zones with `ringfort layout apply --zone`.
 zoneFrom: ""
 # A secret with `tls.crt` and `tls.key`. Gateways then serve only HTTPS, on the S3 port and the admin port.
 tlsSecret: ""

@@ -1,4 +1,5 @@
-//! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes.
+//! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes, and it
+//! spreads over zones.
 
 use ringfort_admin_api::layout::{LayoutNode, LayoutState};
 
@@ -14,8 +15,8 @@ pub(crate) struct ControlConstraints<'a> {
 }
 
 /// The ids of a control set for so many replicas: its present members, and further nodes. Nodes that hold data are preferred,
-/// then nodes in zones without a member. `None`: the set is large enough or is being changed already, or there are no nodes for
-/// it.
+/// then nodes in zones without a member. Members are replaced only if the set then survives a zone, and otherwise would not.
+/// `None`: the set is good enough or is being changed already, or there are no nodes for it.
 pub(crate) fn control_for(
     layout: &LayoutState,
     replicas: u8,
@@ -37,7 +38,7 @@ pub(crate) fn control_for(
     let most = usize::from(replicas).min(control.len() + others.len());
     // An even number outlives no more than the odd one below it.
     let size = most.saturating_sub(usize::from(most.is_multiple_of(2)));
-    if size <= control.len() || !layout.control_before.is_empty() {
+    if !layout.control_before.is_empty() {
         return None;
     }
     while control.len() < size {
@@ -46,10 +47,28 @@ pub(crate) fn control_for(
         let next = (0..others.len()).min_by_key(rank)?;
         control.push(others.remove(next));
     }
-    Some(control.iter().map(|node| node.id.clone()).collect())
+    others.sort_by_key(|node| is_unused(node));
+    let control = spread(&control, &others).unwrap_or(control);
+    let is_changed = control.iter().any(|node| !is_control(node));
+    is_changed.then(|| control.iter().map(|node| node.id.clone()).collect())
 }
 
-fn is_named(node: &LayoutNode, what: &str) -> bool {
+/// A set of the same size in which no zone has a majority, with as many of the members as possible.
+fn spread<'a>(
+    members: &[&'a LayoutNode],
+    others: &[&'a LayoutNode],
+) -> Option<Vec<&'a LayoutNode>> {
+    let mut chosen: Vec<&LayoutNode> = Vec::new();
+    for node in members.iter().chain(others) {
+        let beside = chosen.iter().filter(|one| one.zone == node.zone).count();
+        if beside < members.len() / 2 && chosen.len() < members.len() {
+            chosen.push(node);
+        }
+    }
+    (chosen.len() == members.len()).then_some(chosen)
+}
+
+pub(crate) fn is_named(node: &LayoutNode, what: &str) -> bool {
     node.name == what || node.id == what
 }
 
@@ -108,6 +127,19 @@ mod tests {
         let mut changing = four;
         changing.control_before = vec!["n2".to_owned()];
         assert_eq!(control_for(&changing, 3), None);
+    }
+
+    #[test]
+    fn members_are_replaced_only_if_the_set_then_survives_a_zone() {
+        let chosen = |zones: [&str; 4]| {
+            let nodes = ["n1", "n2", "n3", "n4"].into_iter().zip(zones);
+            let nodes = Vec::from_iter(nodes.map(|(name, zone)| (name, zone, "in")));
+            let layout = layout(&["n1", "n2", "n3"], &nodes);
+            control_for(&layout, 0, &ControlConstraints::default()).map(|ids| ids.join(" "))
+        };
+        assert_eq!(chosen(["a", "a", "b", "c"]).unwrap(), "id-n1 id-n3 id-n4");
+        assert_eq!(chosen(["a", "b", "c", "d"]), None);
+        assert_eq!(chosen(["a", "a", "a", "b"]), None);
     }
 
     #[test]

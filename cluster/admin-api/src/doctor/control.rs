@@ -6,7 +6,7 @@ use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, NodeState};
 use ringfort_wire::message::{DiskFault, RestoreMark};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 const NO_DECISIONS: &str = "nothing can join or move, and lost replicas are not rebuilt";
 
@@ -99,22 +99,21 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             run(Some(command)),
         ));
     }
-    let zone_of = |name: &String| {
-        let node = status.nodes.iter().find(|node| node.name == *name);
-        node.map_or("", |node| node.zone.as_str())
-    };
-    let zones: BTreeSet<&str> = control.members.iter().map(zone_of).collect();
-    let able = status
-        .nodes
-        .iter()
-        .filter(|node| node.watch.standing != "out");
-    let all: BTreeSet<&str> = able.map(|node| node.zone.as_str()).collect();
-    if members >= 3 && zones.len() == 1 && all.len() > 1 {
-        let zone = zones.first().copied().unwrap_or("");
+    // For each zone: its members, and its nodes that could be members.
+    let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for node in &status.nodes {
+        let (seated, able) = zones.entry(&node.zone).or_default();
+        *seated += usize::from(control.members.contains(&node.name));
+        *able += usize::from(node.watch.standing != "out");
+    }
+    let fits = |most: usize| zones.values().map(|it| it.1.min(most)).sum::<usize>() >= members;
+    if let Some((zone, (seated, _))) = zones.iter().find(|(_, it)| it.0 > members / 2)
+        && (fits(members / 2) || (*seated == members && members >= 3 && fits(members - 1)))
+    {
         let finding = problem(
             FindingCode::ControlInOneZone,
             "",
-            format!("All nodes of the control set are in zone {zone}."),
+            format!("{seated} of the {members} nodes of the control set are in zone {zone}."),
             run(choose_control(status, members, Prefer::Zones)),
         );
         findings.push(finding.risking(format!("If that zone fails, {NO_DECISIONS}.")));

@@ -523,6 +523,16 @@ fn what_decides_the_layout_is_looked_at() {
         &["control-in-one-zone"],
         &["zone a", "--control n1,b,c`"],
     );
+    check(
+        |status| {
+            status.nodes.push(node(4));
+            for (node, zone) in status.nodes.iter_mut().zip(["a", "a", "b", "c"]) {
+                node.zone = zone.to_owned();
+            }
+        },
+        &["control-in-one-zone"],
+        &["2 of the 3 nodes", "--control n1,n3,n4`"],
+    );
 }
 
 /// They answer, and the next loss would end all changes of the layout.

@@ -58,6 +58,11 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
+        // Parity can be wrong, so it is a choice only where the key verifies the result.
+        if bypasses_tls {
+            let view = &place.view;
+            plan.prefer_near(|replica| view.node(replica).is_some_and(|it| view.is_far(it)));
+        }
         let completing = self.complete(&mut plan, place, slots.code().k(), read, bypasses_tls);
         let _decoding = completing.await?;
         if read.is_probe {

@@ -1,7 +1,8 @@
 //! Decides which pieces to fetch for a range of a coded chunk, and puts the answers together. Pure.
 //!
 //! It asks for the data fragments that hold the range. For one that fails or is late, it asks k others for the same range. If there
-//! are too few, it looks for a whole copy. Suspect members are the last resort.
+//! are too few, it looks for a whole copy. Suspect members are the last resort. Parity in the reader's zone can stand in for data
+//! fragments in other zones.
 
 use bytes::Bytes;
 use ringfort_erasure::{CodingError, reconstruct};
@@ -44,6 +45,8 @@ pub(super) struct ReadPlan {
     segments: Vec<Segment>,
     /// The sources of each fragment are in order, best first.
     sources: Vec<Source>,
+    /// Fragments in other zones that the read does without, until something goes wrong.
+    avoided: Vec<u8>,
     requests: Vec<(Request, State)>,
 }
 
@@ -63,6 +66,7 @@ impl ReadPlan {
             range,
             segments,
             sources,
+            avoided: Vec::new(),
             requests: Vec::new(),
         }
     }
@@ -70,6 +74,34 @@ impl ReadPlan {
     /// Reads a byte of each data fragment instead. That takes as many pieces as the whole chunk does.
     pub(super) fn probe(&mut self) {
         self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
+    }
+
+    /// Decodes from the k nearest fragments if fewer bytes then cross zones, and disks read at most a quarter more.
+    pub(super) fn prefer_near(&mut self, is_far: impl Fn(Replica) -> bool) {
+        if !self.sources.iter().any(|it| is_far(it.replica)) {
+            return;
+        }
+        let cost = |plan: &Self| {
+            let requests = plan.plan_fragments(false)?;
+            let far = requests.iter().filter(|it| is_far(it.0.replica));
+            let len = |request: &Request| request.1.len();
+            Some((
+                far.map(len).sum::<usize>(),
+                requests.iter().map(len).sum::<usize>(),
+            ))
+        };
+        let direct = cost(self);
+        let mut indexes: Vec<u8> = self.code.indexes().collect();
+        indexes.sort_by_key(|index| {
+            let source = self.source(Held::Fragment(*index), false);
+            (source.is_none(), source.map(|it| is_far(it.replica)))
+        });
+        self.avoided = indexes.split_off(self.code.k());
+        match direct.zip(cost(self)) {
+            Some(((far, all), (new_far, new_all))) if new_far < far && new_all <= all + all / 4 => {
+            }
+            _ => self.avoided.clear(),
+        }
     }
 
     /// The requests to send now. The read has failed if there are none, and none is unanswered.
@@ -97,6 +129,9 @@ impl ReadPlan {
 
     /// `data` must have the requested length.
     pub(super) fn handle_answer(&mut self, request: &Request, data: Option<Bytes>) {
+        if data.is_none() {
+            self.avoided.clear();
+        }
         if let Some((_, state)) = self.requests.iter_mut().find(|it| it.0 == *request) {
             *state = data.map_or(State::Failed, State::Received);
         }
@@ -104,6 +139,7 @@ impl ReadPlan {
 
     /// No answer has come for much longer than usual. Late ones still count when they come.
     pub(super) fn handle_silence(&mut self) {
+        self.avoided.clear();
         for (_, state) in self.requests.iter_mut().filter(|it| it.1 == State::Pending) {
             *state = State::Late;
         }
@@ -116,9 +152,11 @@ impl ReadPlan {
                 .is_none_or(|gap| self.received_all(&gap).len() >= self.code.k())
     }
 
-    /// Whether a data fragment has not arrived.
+    /// Whether a data fragment has not arrived, other than by choice.
     pub(super) fn is_degraded(&self) -> bool {
-        self.gap().is_some()
+        self.lost().any(|(index, _)| {
+            !self.avoided.contains(index) || self.source(Held::Fragment(*index), false).is_none()
+        })
     }
 
     /// The members that are late, and have still not answered.
@@ -154,7 +192,10 @@ impl ReadPlan {
 
     /// What else to request so that fragments complete the read. `None` if too few can.
     fn plan_fragments(&self, allows_suspects: bool) -> Option<Vec<Request>> {
-        let source = |index| self.source(Held::Fragment(index), allows_suspects);
+        let source = |index: u8| {
+            self.source(Held::Fragment(index), allows_suspects)
+                .filter(|_| !self.avoided.contains(&index))
+        };
         let (mut wanted, lost): (Vec<Segment>, Vec<Segment>) = self
             .segments
             .iter()
@@ -353,6 +394,30 @@ mod tests {
             [0, 2, 3, 4].map(|it| (Fragment(it), 6..16))
         );
         assert_eq!(asked(&mut plan(0..LEN, 0b10)).len(), 4);
+    }
+
+    #[test]
+    fn near_parity_stands_in_for_far_data_only_where_that_pays() {
+        let near = |range, near: [u8; 2]| {
+            let mut plan = plan(range, 0);
+            plan.prefer_near(|it| !near.contains(&it.disk.0[0]));
+            plan
+        };
+        let pieces =
+            |mut plan: ReadPlan| Vec::from_iter(asked(&mut plan).into_iter().map(|it| it.0));
+        assert_eq!(pieces(near(0..LEN, [4, 5])), [0, 1, 4, 5].map(Fragment));
+        assert_eq!(pieces(near(0..LEN, [2, 5])), [0, 1, 2, 5].map(Fragment));
+        assert_eq!(pieces(near(0..LEN, [0, 1])), [0, 1, 2, 3].map(Fragment));
+        assert_eq!(pieces(near(130..140, [4, 5])), [Fragment(2)]);
+        for lost in (0_u8..64).filter(|it| it.count_ones() <= 2) {
+            for are_silent in [false, true] {
+                let has = |index: u8, held| held != Whole && lost >> index & 1 == 0;
+                assert_eq!(
+                    run(near(0..LEN, [4, 5]), are_silent, has),
+                    Some((0..250).collect())
+                );
+            }
+        }
     }
 
     #[test]

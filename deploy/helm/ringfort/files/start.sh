@@ -61,6 +61,8 @@ if [ "$role" = node ]; then
   if [ -n "${ZONE-}" ] && [ ! -e "$RINGFORT_DATA/settings.json" ]; then
     export RINGFORT_ZONE="$ZONE"
   fi
+elif [ -n "${ZONE-}" ]; then
+  export RINGFORT_ZONE="$ZONE"
 fi
 if [ -e "$RINGFORT_DATA/membership.json" ]; then
   # The secret may have another token since the last start.

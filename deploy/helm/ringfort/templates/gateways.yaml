@@ -94,6 +94,10 @@ spec:
             {{- if .Values.setup }}
             - {name: RINGFORT_SETUP, value: /setup/setup.yaml}
             {{- end }}
+            {{- if .Values.zoneFrom }}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: {{ toJson .Values.zoneFrom }}}}
+            {{- end }}
             {{- range .Values.gateways.env }}
             - {{ toJson . }}
             {{- end }}

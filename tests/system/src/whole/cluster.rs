@@ -58,6 +58,7 @@ pub struct Cluster {
     partitions: u32,
     level: Level,
     code: Option<Code>,
+    has_zones: bool,
 }
 
 impl Cluster {
@@ -91,6 +92,9 @@ impl Cluster {
         let gateway = |number: u8| {
             let id = id(GATEWAYS_FROM + number);
             let mut machine = GatewayMachine::new(&world, id, SimulatedClock::new(start));
+            let first = NodeId::from_u128(1);
+            machine.zone =
+                (settings.has_zones && number == 0).then(|| super::network::short(first));
             if settings.has_short_days() {
                 machine.config.lifecycle_day = settings::LIFECYCLE_DAY;
             }
@@ -107,6 +111,7 @@ impl Cluster {
             partitions: settings.partitions,
             level,
             code,
+            has_zones: settings.has_zones,
             world,
         }
     }
@@ -126,7 +131,10 @@ impl Cluster {
                 id: machine.id,
                 name: super::network::short(machine.id),
                 address: address(machine.id),
-                zone: String::new(),
+                zone: match self.has_zones {
+                    true => super::network::short(machine.id),
+                    false => String::new(),
+                },
                 disks: running.node.disks().into_iter().map(disk).collect(),
             });
         }

@@ -402,7 +402,8 @@ impl<'a> Faults<'a> {
                 .random
                 .pick(&[Some(1), Some(1), Some(3), Some(5), None]),
         };
-        let is_confined = replicas == Some(1) && self.random.chance(500);
+        let is_confined =
+            replicas == Some(1) && self.random.chance(500) && !self.settings.has_zones;
         let layout = self.cluster.layout().filter(|_| is_confined);
         let zone = layout.and_then(|layout| Some(layout.node(node)?.1.zone.clone()));
         let zones = Vec::from_iter(zone);

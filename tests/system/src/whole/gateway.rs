@@ -46,6 +46,8 @@ pub struct GatewayMachine {
     pub config: GatewayConfig,
     /// Its `--peer` flags.
     pub peers: Vec<String>,
+    /// Its `--zone`.
+    pub zone: Option<String>,
     /// The process, while there is one.
     pub running: Option<(Process, Arc<Gateway>)>,
     /// Built on first use, because most processes never need it.
@@ -64,6 +66,7 @@ impl GatewayMachine {
             clock,
             config: GatewayConfig::default(),
             peers: Vec::new(),
+            zone: None,
             running: None,
             admin: None,
             consumers: Vec::new(),
@@ -99,11 +102,13 @@ impl GatewayMachine {
         let line = self.world.network.line(self.id, process.life.clone());
         process.spawn(line.follow_addresses(&layouts, &self.peers));
         let ask = line.ask_layout();
+        let mut options = self.world.limits.coordinator.clone();
+        options.zone.clone_from(&self.zone);
         let coordinator = Arc::new(Coordinator::new(
             line as Arc<dyn Transport>,
             layouts.subscribe(),
             environment,
-            self.world.limits.coordinator.clone(),
+            options,
         ));
         let stops = process.stops();
         process.spawn(follow_layout(

@@ -106,6 +106,8 @@ struct State {
     cuts: BTreeSet<(NodeId, NodeId)>,
     weather: Weather,
     carried: Carried,
+    /// The bytes of answers' payloads, by caller and node.
+    fetched: BTreeMap<(NodeId, NodeId), usize>,
     liar: Liar,
     /// Requests of these names are carried out, and nobody hears of it.
     unanswered: BTreeSet<&'static str>,
@@ -149,6 +151,7 @@ impl Network {
             cuts: BTreeSet::new(),
             weather: Weather::default(),
             carried: Carried::default(),
+            fetched: BTreeMap::new(),
             liar: Liar::default(),
             unanswered: BTreeSet::new(),
             delays: BTreeMap::new(),
@@ -283,6 +286,12 @@ impl Network {
         };
         state.carried.sent += 1;
         fate
+    }
+
+    /// The payload bytes that each caller has got from each node since the last call.
+    #[must_use]
+    pub fn take_fetched(&self) -> BTreeMap<(NodeId, NodeId), usize> {
+        std::mem::take(&mut self.state.lock().fetched)
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
@@ -573,6 +582,14 @@ impl Line {
             let answer = timeout(deadline, carried).await;
             if let Ok(Ok((_, payload))) = &answer {
                 network.transmit((node, from), lane, payload).await;
+                if !payload.is_empty() {
+                    *network
+                        .state
+                        .lock()
+                        .fetched
+                        .entry((from, node))
+                        .or_default() += payload.len();
+                }
             }
             if life.is_over() {
                 return std::future::pending().await;

@@ -130,6 +130,8 @@ pub struct Settings {
     pub raised_to: Option<Level>,
     /// The erasure code with which the cluster starts.
     pub code: Option<Code>,
+    /// Whether each node is a zone. The first gateway is then in the first node's.
+    pub has_zones: bool,
     /// Partitions.
     pub partitions: u32,
     /// Storage nodes, each with one disk.
@@ -196,6 +198,7 @@ impl Settings {
             created_at: None,
             raised_to: None,
             code: None,
+            has_zones: false,
             nodes: 3,
             gateways: 2,
             clients: 1,
@@ -264,6 +267,7 @@ impl Settings {
         };
         if self.has(Feature::Codes) && self.code.is_none() {
             self.code = code.parse().ok();
+            self.has_zones = true;
         }
         for (fault, needs, permille) in Fault::OF_FEATURES {
             let is_drawn = random.chance(*permille) && bias.faults.is_empty();

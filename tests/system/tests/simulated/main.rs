@@ -32,6 +32,7 @@ mod tiers;
 mod trace;
 mod verify;
 mod versions;
+mod zones;
 
 /// The server's allocator, which is faster than the system's.
 #[global_allocator]
