@@ -20,6 +20,7 @@ pub mod report;
 mod runner;
 mod scheduler;
 mod steps;
+mod wake;
 
 pub use backoff::Backoff;
 pub use holder::{LeaseHolder, Renew};

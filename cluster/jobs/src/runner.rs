@@ -4,6 +4,7 @@
 
 use crate::Backoff;
 use crate::report::{CURRENT, Tracker};
+use crate::wake::only_when_woken;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -60,7 +61,8 @@ impl JobRunner {
         };
         let tracker = Arc::new(Mutex::new(tracker));
         self.jobs.lock().push(Arc::clone(&tracker));
-        restart_on_panic(name, tracker, Box::new(move || start().boxed()))
+        let job = restart_on_panic(name, tracker, Box::new(move || start().boxed()));
+        only_when_woken(job)
     }
 
     /// [Supervises](Self::supervise) a job in a task of its own, until `shutdown` turns true or its sender is dropped.
