@@ -64,6 +64,8 @@ struct FileContent {
     /// What a power loss leaves.
     synced: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// Its current and its synced names.
+    names: usize,
 }
 
 /// `Vec::resize` with zeros, which in an unoptimised build would take a call for each byte.
@@ -73,6 +75,11 @@ fn resize(bytes: &mut Vec<u8>, len: usize) {
 }
 
 impl FileContent {
+    /// Once its removal is synced, a file uses no space, even while it is open.
+    fn used(&self) -> u64 {
+        u64::from(self.names > 0) * self.current.len() as u64
+    }
+
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         if self.current.len() < end {
@@ -129,6 +136,8 @@ struct SimulatedState {
     inodes: BTreeMap<Inode, FileContent>,
     names: BTreeMap<String, Inode>,
     synced_names: BTreeMap<String, Inode>,
+    dirty_names: Vec<String>,
+    used: u64,
     next_inode: Inode,
     /// Counts process restarts. Handles from before a restart are dead.
     life: u64,
@@ -184,20 +193,35 @@ impl SimulatedState {
         }
     }
 
-    /// Once its removal is synced, a file uses no space, even while it is open.
-    fn used(&self) -> u64 {
-        let mut is_named = vec![false; self.next_inode];
-        for inode in self.names.values().chain(self.synced_names.values()) {
-            is_named[*inode] = true;
+    /// Changes a file, and accounts for its space.
+    fn change(&mut self, inode: Option<Inode>, how: impl FnOnce(&mut FileContent)) {
+        if let Some(content) = inode.and_then(|it| self.inodes.get_mut(&it)) {
+            self.used -= content.used();
+            how(content);
+            self.used += content.used();
         }
-        let files = self.inodes.iter().filter(|(inode, _)| is_named[**inode]);
-        files.map(|(_, content)| content.current.len() as u64).sum()
+    }
+
+    /// Gives a name to a file, or with `None`, removes the name.
+    fn set_name(&mut self, name: &str, inode: Option<Inode>, is_synced: bool) {
+        let names = if is_synced {
+            &mut self.synced_names
+        } else {
+            self.dirty_names.push(name.to_owned());
+            &mut self.names
+        };
+        let before = match inode {
+            Some(inode) => names.insert(name.to_owned(), inode),
+            None => names.remove(name),
+        };
+        self.change(inode, |it| it.names += 1);
+        self.change(before, |it| it.names -= 1);
     }
 
     fn check_room(&self, grow: usize) -> io::Result<()> {
         let is_full = self
             .capacity
-            .is_some_and(|capacity| grow > 0 && self.used() + grow as u64 > capacity);
+            .is_some_and(|capacity| grow > 0 && self.used + grow as u64 > capacity);
         if is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -226,8 +250,12 @@ impl SimulatedState {
     }
 
     fn drop_unnamed(&mut self) {
-        let named: BTreeSet<Inode> = self.names.values().copied().collect();
-        self.inodes.retain(|inode, _| named.contains(inode));
+        self.inodes.values_mut().for_each(|it| it.names = 0);
+        for inode in self.names.values().chain(self.synced_names.values()) {
+            self.inodes.entry(*inode).or_default().names += 1;
+        }
+        self.inodes.retain(|_, it| it.names > 0);
+        self.used = self.inodes.values().map(FileContent::used).sum();
     }
 }
 
@@ -378,7 +406,7 @@ impl SimulatedDisk {
     /// The total size of all files. Unlinked files count until the directory is synced.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.world.lock().used()
+        self.world.lock().used
     }
 
     /// Flips one bit of a file, durably. Returns whether the byte exists.
@@ -413,11 +441,11 @@ impl SimulatedDisk {
             let copy = FileContent {
                 current: content.synced.clone(),
                 synced: content.synced.clone(),
-                dirty: BTreeSet::new(),
+                ..FileContent::default()
             };
             (*inode, copy)
         });
-        let copy = SimulatedState {
+        let mut copy = SimulatedState {
             inodes: inodes.collect(),
             names: world.synced_names.clone(),
             synced_names: world.synced_names.clone(),
@@ -425,6 +453,7 @@ impl SimulatedDisk {
             seed: world.seed,
             ..SimulatedState::default()
         };
+        copy.drop_unnamed();
         Self {
             world: Arc::new(Mutex::new(copy)),
         }
@@ -476,6 +505,31 @@ mod tests {
             assert_eq!(left, left_after_crash(seed));
         }
         assert_eq!(kept.into_iter().collect::<Vec<_>>(), [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_file_uses_space_while_it_has_a_current_or_a_synced_name() {
+        let (mut disk, mut random) = (SimulatedDisk::new(1), Random::new(1));
+        let mut file = disk.create("0", 0).unwrap();
+        for _ in 0..3_000 {
+            let (name, len) = (random.below(4).to_string(), random.below(900));
+            disk.set_capacity(Some(2_000));
+            match random.below(12) {
+                0..=3 => file = disk.create(&name, len).unwrap_or(file),
+                4 | 5 => drop(disk.remove(&name)),
+                6 => drop(disk.rename(&name, "0")),
+                7 => drop(file.write_all_at(len, &[IoSlice::new(&[1; 300])])),
+                8 => drop(file.set_len(len).and_then(|()| file.sync())),
+                9 => disk.sync_directory().unwrap(),
+                10 => disk.crash(),
+                _ => disk = disk.copy_of_synced(),
+            }
+            let world = disk.world.lock();
+            let named = world.names.values().chain(world.synced_names.values());
+            let named: BTreeSet<_> = named.copied().collect();
+            let lens = named.iter().map(|it| world.inodes[it].current.len() as u64);
+            assert_eq!(world.used, lens.sum::<u64>());
+        }
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Disk for SimulatedDisk {
             ..FileContent::default()
         };
         world.inodes.insert(inode, content);
-        world.names.insert(name.to_owned(), inode);
+        world.set_name(name, Some(inode), false);
         let life = world.life;
         drop(world);
         let file = self.handle(name, inode, life);
@@ -82,7 +82,8 @@ impl Disk for SimulatedDisk {
             return Err(io_error());
         }
         world.admit(DiskOperation::Remove)?;
-        world.names.remove(name).ok_or(io::ErrorKind::NotFound)?;
+        world.names.get(name).ok_or(io::ErrorKind::NotFound)?;
+        world.set_name(name, None, false);
         if is_last { Err(power_loss()) } else { Ok(()) }
     }
 
@@ -92,8 +93,9 @@ impl Disk for SimulatedDisk {
         if world.fails() {
             return Err(io_error());
         }
-        let inode = world.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        world.names.insert(to.to_owned(), inode);
+        let inode = *world.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        world.set_name(from, None, false);
+        world.set_name(to, Some(inode), false);
         if is_last { Err(power_loss()) } else { Ok(()) }
     }
 
@@ -106,14 +108,17 @@ impl Disk for SimulatedDisk {
             return Err(io_error());
         }
         world.admit(DiskOperation::SyncFolder)?;
-        world.synced_names = world.names.clone();
+        for name in std::mem::take(&mut world.dirty_names) {
+            let inode = world.names.get(&name).copied();
+            world.set_name(&name, inode, true);
+        }
         Ok(())
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
         let world = self.world.lock();
         let capacity = world.capacity.unwrap_or(u64::MAX / 2);
-        Ok(capacity.saturating_sub(world.used()))
+        Ok(capacity.saturating_sub(world.used))
     }
 
     fn total_bytes(&self) -> io::Result<u64> {
@@ -208,22 +213,16 @@ impl DiskFile for SimulatedFile {
                 true => Err(io_error()),
                 false => room,
             };
-            let content = content(world, inode)?;
-            if let Err(error) = room {
-                // A failed write, whether from a full disk or not, may have written its first bytes.
-                let mut rest = len.saturating_sub(at);
+            // A failed write, whether from a full disk or not, may have written its first bytes.
+            let limit = if room.is_ok() { end } else { len };
+            world.change(Some(inode), |content| {
                 for part in parts {
-                    let some = &part[..part.len().min(rest)];
+                    let some = &part[..part.len().min(limit.saturating_sub(at))];
                     content.write(at, some);
                     at += some.len();
-                    rest -= some.len();
                 }
-                return Err(error);
-            }
-            for part in parts {
-                content.write(at, part);
-                at += part.len();
-            }
+            });
+            room?;
             let refused = world.refused_writes.iter();
             let mut refused = refused.filter(|(begins, _)| self.name.starts_with(begins.as_str()));
             if let Some((begins, why)) = refused.next().map(|(begins, why)| (begins.clone(), *why))
@@ -273,8 +272,8 @@ impl DiskFile for SimulatedFile {
                 return Err(io_error());
             }
             world.check_room(len.saturating_sub(now))?;
+            world.change(Some(inode), |it| super::resize(&mut it.current, len));
             let content = content(world, inode)?;
-            super::resize(&mut content.current, len);
             // Bytes that are truncated and then regrown read as zeros, even after the next sync.
             if len < now {
                 content
