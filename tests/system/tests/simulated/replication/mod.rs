@@ -23,7 +23,7 @@ use ringfort_replication::Replicator;
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::settings::Settings;
@@ -57,7 +57,12 @@ struct Site {
 
 /// The first site has the bucket, with object lock. `is_plain`: they do not recognize each other as Ringforts.
 fn on_sites(is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
-    on_cluster(1, move |first| async move {
+    on_sites_with(Settings::calm(), is_plain, test);
+}
+
+/// The same with any settings for the first site.
+fn on_sites_with(settings: Settings, is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
+    on_cluster_with(1, settings, move |first| async move {
         let (folder, trace) = (tempfile::tempdir_in(quick_folder()), Trace::new(false));
         let folder = folder.unwrap();
         let second = Cluster::new(2, &Settings::calm(), folder.path(), &trace, None);

@@ -81,6 +81,37 @@ fn an_unrecorded_copy_of_a_deleted_version_is_covered() {
 }
 
 #[test]
+fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        here.replicate(rule()).await;
+        let ours = here.send("PUT /bucket/ours", "old").await;
+        let theirs = here.send("PUT /bucket/theirs", "old").await;
+        here.catch_up().await;
+        here.wire.misbehave(|line| match line.starts_with("DELETE") {
+            true => Fate::Held,
+            false => Fate::Answered,
+        });
+        let marker = here.send("DELETE /bucket/ours", "").await;
+        pass_seconds(3).await;
+        here.wire.cut();
+        for (key, id) in [("ours", ours), ("ours", marker), ("theirs", theirs)] {
+            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "").await;
+        }
+        here.send("PUT /bucket/ours", "new").await;
+        here.send("PUT /bucket/theirs", "new").await;
+        // Both markers are dated after the new versions.
+        pass_seconds(10).await;
+        assert!(here.wire.release().await.contains(&204));
+        there.send("PUT /bucket/theirs", "a client's").await;
+        there.send("DELETE /bucket/theirs", "").await;
+        here.wire.mend();
+        pass_seconds(60).await;
+        assert_eq!(there.read("ours").await, "new");
+        assert_eq!(there.read("theirs").await, "NoSuchKey");
+    });
+}
+
+#[test]
 fn an_unrecorded_plaintext_copy_of_an_encrypted_version_is_covered() {
     const SSE: &str = "x-amz-server-side-encryption";
     on_sites(true, async |here, there| {
