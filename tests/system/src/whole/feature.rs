@@ -1,5 +1,6 @@
 //! The features that a seed can draw, and what each of them needs and excludes.
 
+use super::focus::Focus;
 use super::settings::Settings;
 use super::theme::Theme;
 use crate::random::{Random, mix};
@@ -123,6 +124,7 @@ pub(super) fn draw(seed: u64) -> Features {
     let permille = random.pick(&[120, 200, 300, 400, 800]);
     let all = Feature::ALL.iter().copied();
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
+    Focus::of(seed).fit_features(&mut drawn);
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();
     drawn.extend(needed);
     drawn

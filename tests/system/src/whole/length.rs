@@ -2,6 +2,7 @@
 //! operations into few seconds, and wait for only one ending.
 
 use super::feature::{self, Feature};
+use super::focus::Focus;
 use super::restore::Source;
 use super::settings::{Bias, SHORT_ORPHAN_AGE, Settings};
 use super::theme::Theme;
@@ -57,11 +58,16 @@ pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
     if !is_slow && settings.theme != Theme::NarrowLinks {
         settings.limits.garbage.orphan_age = SHORT_ORPHAN_AGE;
     }
-    let restores = settings.theme == Theme::Recovery || !bias.is_narrowed() && random.chance(400);
+    let must_restore = settings.focus == Focus::Restore;
+    let restores = must_restore
+        || settings.theme == Theme::Recovery
+        || !bias.is_narrowed() && random.chance(400);
     settings.restore = restores.then(|| random.pick(&Source::ALL));
     settings.ending = if is_slow {
         Ending::Both
-    } else if tests_health && !settings.features.is_empty() {
+    } else if settings.focus.is_staged()
+        || tests_health && !must_restore && !settings.features.is_empty()
+    {
         Ending::Health
     } else {
         settings.faults.retain(|it| !it.is_staged());

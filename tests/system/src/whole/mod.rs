@@ -5,7 +5,7 @@
 //! the same seed gives the same trace, byte by byte.
 //!
 //! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
-//! - [`length`]: how much work it does, and how it ends;
+//! - [`length`]: how much work it does, and how it ends; [`focus`]: the rare check that it makes sure of;
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
 //! - `snapshots`: chains of writes, and an operator who takes snapshots meanwhile;
@@ -51,6 +51,7 @@ pub mod fault;
 pub mod faults;
 pub mod feature;
 pub mod feed;
+pub mod focus;
 pub mod gateway;
 pub mod health;
 mod incident;

@@ -3,6 +3,7 @@
 use super::exemption::Exemption;
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
+use super::focus::Focus;
 use super::health;
 use super::length::{Ending, draw_length};
 use super::limits::Limits;
@@ -118,6 +119,8 @@ impl Bias {
 pub struct Settings {
     /// What the seed concentrates on.
     pub theme: Theme,
+    /// The rare check that it makes sure of.
+    pub focus: Focus,
     /// What the objects of the model use. Without any, only the other workloads run.
     pub features: Features,
     /// The sizes of pages and batches.
@@ -191,6 +194,7 @@ impl Settings {
     pub fn calm() -> Self {
         Self {
             theme: Theme::Mixed,
+            focus: Focus::Free,
             features: Features::new(),
             limits: Limits::usual(),
             partitions: PARTITIONS,
@@ -231,8 +235,11 @@ impl Settings {
         settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
         if !bias.is_narrowed() {
             settings.draw_relocations(seed);
+            settings.focus = Focus::of(seed);
+            settings.focus.fit_faults(&mut settings);
         }
-        let may_add = !settings.features.is_empty() && bias.faults.is_empty();
+        let may_add =
+            !settings.features.is_empty() && bias.faults.is_empty() && !settings.focus.is_staged();
         health::draw_staged(&mut settings, seed, may_add);
         if !settings.features.is_empty() {
             settings.fit_features(seed, bias);

@@ -356,6 +356,7 @@ impl Replication {
         } else {
             stays_confirmed(cluster, &link).await?
         };
+        Promise::StoreLossReported.checked();
         if is_green {
             let truth = match mishap.has_loss {
                 true => self.compare(run, MAIN).await,

@@ -61,7 +61,11 @@ fn on_sites(is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static)
 }
 
 /// The same with any settings for the first site.
-fn on_sites_with(settings: Settings, is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
+fn on_sites_with(
+    settings: Settings,
+    is_plain: bool,
+    test: impl AsyncFnOnce(Site, Site) + Send + 'static,
+) {
     on_cluster_with(1, settings, move |first| async move {
         let (folder, trace) = (tempfile::tempdir_in(quick_folder()), Trace::new(false));
         let folder = folder.unwrap();

@@ -87,15 +87,17 @@ fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
         let ours = here.send("PUT /bucket/ours", "old").await;
         let theirs = here.send("PUT /bucket/theirs", "old").await;
         here.catch_up().await;
-        here.wire.misbehave(|line| match line.starts_with("DELETE") {
-            true => Fate::Held,
-            false => Fate::Answered,
-        });
+        here.wire
+            .misbehave(|line| match line.starts_with("DELETE") {
+                true => Fate::Held,
+                false => Fate::Answered,
+            });
         let marker = here.send("DELETE /bucket/ours", "").await;
         pass_seconds(3).await;
         here.wire.cut();
         for (key, id) in [("ours", ours), ("ours", marker), ("theirs", theirs)] {
-            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "").await;
+            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "")
+                .await;
         }
         here.send("PUT /bucket/ours", "new").await;
         here.send("PUT /bucket/theirs", "new").await;

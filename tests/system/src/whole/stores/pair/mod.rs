@@ -21,6 +21,7 @@ use crate::whole::cluster::Cluster;
 use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
+use crate::whole::focus::Focus;
 use crate::whole::objects::equip;
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
@@ -114,14 +115,17 @@ impl Pair {
         } else {
             Mode::Site
         };
-        let mode = random.pick(&[
-            Mode::BothWays,
-            Mode::Standby,
-            Mode::Site,
-            Mode::Site,
-            drill,
-            drill,
-        ]);
+        let mode = match settings.focus {
+            Focus::PairedSites => random.pick(&[Mode::Site, drill]),
+            _ => random.pick(&[
+                Mode::BothWays,
+                Mode::Standby,
+                Mode::Site,
+                Mode::Site,
+                drill,
+                drill,
+            ]),
+        };
         // A deletion that the follower refuses would hold up the `--wait` of the main bucket's other link.
         let has_other_link = mode == Mode::Drill && settings.has(Feature::Replication);
         let sends_deletions = random.chance(600) && !has_other_link;
