@@ -135,6 +135,25 @@ def test_a_copy_without_a_pin_serves_and_never_claims_to_be_whole(store_in: Call
     check(restored.start().s3())
 
 
+def test_only_a_copy_of_a_running_server_asks_for_its_restore(store_in: Callable[..., Store]) -> None:
+    store, live, stopped = store_in("original").start(), store_in("live"), store_in("stopped")
+    fill(store.s3())
+    # A killed process leaves the same note, and its files stand still.
+    store.process.kill()
+    copy(store.data, live.data)
+    assert "copy-not-restored" not in findings(store.start())
+    store.stop()
+    copy(store.data, stopped.data)
+    assert "copy-not-restored" not in findings(stopped.start())
+    for _ in range(2):
+        report = live.start().run("doctor")
+        assert report.returncode == 1
+        live.stop()
+    ringfort(*advice(report.stdout, "cluster restore"), "--data", live.data, code=INCOMPLETE)
+    check(live.start().s3())
+    assert "copy-not-restored" not in findings(live)
+
+
 @pytest.mark.long
 def test_a_pin_outlasts_a_restart_but_not_its_time(store_in: Callable[..., Store]) -> None:
     store = store_in("live").start()

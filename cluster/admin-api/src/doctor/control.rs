@@ -219,8 +219,16 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(finding.passing());
         }
     }
-    let mut lines = status.disks().flat_map(|(_, disk)| &disk.recovery);
-    if lines.any(|line| line == RestoreMark::HAS_LIST) {
+    let disk_with =
+        |line: &str| (status.disks()).find(|it| it.1.recovery.iter().any(|it| it == line));
+    if let Some((node, disk)) = disk_with(RestoreMark::IS_NEEDED) {
+        let what = super::disks::name(node, disk) + " was copied while it ran, or after a crash.";
+        let remedy = "If the store comes from a backup, stop every node, and run `ringfort cluster restore` on each, with --to-pin if \
+                      the backup was pinned. If you only moved disks that were not in use, delete their files `member/running`, and restart.";
+        let finding = problem(CopyNotRestored, "", what, remedy);
+        findings.push(finding.risking("Objects of any age may be missing or unreadable."));
+    }
+    if disk_with(RestoreMark::HAS_LIST).is_some() {
         let what = "The restore has found objects, access keys or roles that were perhaps deleted.";
         let remedy = "`ringfort unsafe-recover --restored` lists them.";
         findings.push(note(PerhapsDeleted, "", what.to_owned(), remedy));

@@ -34,6 +34,8 @@ use tokio::sync::{Notify, watch};
 
 /// How long a stopping node spends on the deletions that wait.
 const LAST_DELETIONS: Duration = Duration::from_secs(2);
+/// How long a disk may take to note that it has stopped.
+const LAST_NOTE: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Follows the layout and maintains the disks until `shutdown` turns true. Run it once. Repairs propose through
@@ -198,6 +200,9 @@ impl Node {
             if let Err(error) = written.and_then(|it| it.map_err(|error| error.to_string())) {
                 tracing::warn!(%error, disk = %disk.id(), "cannot write a checkpoint at shutdown; the next start has to replay the log");
             }
+            let own = DiskReplica::clone(disk);
+            let noted = spawn_blocking(move || own.start().note_running(false));
+            drop(tokio::time::timeout(LAST_NOTE, disk.engine().while_available(noted)).await);
         });
         tokio::select! {
             biased;

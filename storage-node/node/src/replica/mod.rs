@@ -19,6 +19,7 @@ mod learner;
 mod lines;
 mod links;
 pub(crate) mod list;
+mod live_copy;
 mod members;
 mod missing;
 mod parts;
@@ -350,6 +351,9 @@ impl DiskReplica {
         }
         if self.start().was_restored && !self.start().mark.lock().perhaps_deleted.is_empty() {
             words.push(RestoreMark::HAS_LIST.to_owned());
+        }
+        if self.start().is_live_copy() {
+            words.push(RestoreMark::IS_NEEDED.to_owned());
         }
         if let Some(why) = &report.index_rebuilt {
             words.push(format!("the index was rebuilt: {why}"));

@@ -8,6 +8,7 @@
 //!
 //! A crash between the two leaves the id among the unfinished ones, so the next start includes it and is confirmed.
 
+use super::live_copy::{is_live_copy, note_running};
 use parking_lot::Mutex;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
 use ringfort_control::{checksummed, disk_layout};
@@ -33,6 +34,7 @@ pub(crate) struct Start {
     /// The era and version of the layout that confirmed this start; older layouts say nothing about it.
     taken_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
+    was_live_copy: bool,
     pub(crate) mark: Mutex<RestoreMark>,
     /// Whether this is the first start of a restored copy.
     pub(crate) was_restored: bool,
@@ -84,6 +86,7 @@ impl Start {
         let mark = disk_layout::read_mark(folder)?;
         Ok(Self {
             was_restored: mark.is_pending,
+            was_live_copy: !mark.is_pending && is_live_copy(folder),
             mark: Mutex::new(mark),
             path,
             own,
@@ -101,6 +104,7 @@ impl Start {
             path: PathBuf::new(),
             mark: Mutex::default(),
             was_restored: false,
+            was_live_copy: false,
             own: BootId::default(),
             known: Vec::new(),
             standing: Mutex::new(StartStanding::Taken),
@@ -139,8 +143,21 @@ impl Start {
             unfinished: Vec::new(),
         };
         write(&self.path, &noted)?;
+        self.note_running(true);
         *self.standing.lock() = StartStanding::Taken;
         Ok(())
+    }
+
+    /// Whether the disk was copied while it ran, and has been neither restored nor refilled since.
+    pub(crate) fn is_live_copy(&self) -> bool {
+        self.was_live_copy && !self.was_old_copy()
+    }
+
+    /// Blocks. A live copy keeps its original's note, so that the next start recognises it too.
+    pub(crate) fn note_running(&self, is_running: bool) {
+        if let Some(folder) = self.folder().filter(|_| !self.is_live_copy()) {
+            note_running(folder, is_running);
+        }
     }
 
     /// Bars this start from voting, for the given reason.

@@ -4,8 +4,10 @@
 
 use crate::extract::fill;
 use http::Method;
+use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_catalog::{Catalog, NewKey, Role};
 use ringfort_control::disk_layout;
+use ringfort_control::file::{self, Secrecy};
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::ballot::Ballot;
@@ -388,5 +390,31 @@ fn a_disk_that_cannot_store_the_layout_joins_nothing() {
         std::fs::create_dir(folder.join("disk/member")).unwrap();
         await_rest(&cluster, false).await.unwrap();
         assert_ne!(joined(), before);
+    });
+}
+
+#[test]
+fn a_live_copy_is_a_problem_until_it_is_restored() {
+    on_cluster(9, async |cluster| {
+        let is_reported = async || {
+            await_rest(&cluster, false).await.unwrap();
+            let report = cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+            let mut problems = report.findings.iter().filter(|it| it.is_problem);
+            problems.any(|it| it.code == "copy-not-restored")
+        };
+        assert!(!is_reported().await);
+        // A simulated anchor has no birth time, so any note is another disk's.
+        let note = cluster.machines[0]
+            .lock()
+            .folder()
+            .join("disk/member/running");
+        file::write_durably(&note, b"1", Secrecy::Plain).unwrap();
+        for _ in 0..2 {
+            cluster.machines[0].lock().crash(true);
+            cluster.start_nodes().unwrap();
+            assert!(is_reported().await);
+        }
+        restore_from(&cluster, &snapshots(&cluster, 0..3)).await;
+        assert!(!is_reported().await);
     });
 }

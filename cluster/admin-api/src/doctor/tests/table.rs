@@ -209,6 +209,9 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         RestoreMerging => {
             it.nodes[0].disks[0].fault = Some(ringfort_wire::message::DiskFault::Merging)
         }
+        CopyNotRestored => it.nodes[0].disks[0]
+            .recovery
+            .push(ringfort_wire::message::RestoreMark::IS_NEEDED.into()),
         PerhapsDeleted => it.nodes[0].disks[0]
             .recovery
             .push(ringfort_wire::message::RestoreMark::HAS_LIST.into()),
