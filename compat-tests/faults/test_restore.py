@@ -203,7 +203,7 @@ def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store])
 
 
 @pytest.mark.long
-def test_a_copy_needs_no_index_folder(tmp_path: Path) -> None:
+def test_a_copy_needs_no_index_folder_and_leaves_its_originals_alone(tmp_path: Path) -> None:
     (tmp_path / "ssd").mkdir()
     store, restored = Store(tmp_path, "a", ("--partitions", "16", "--index-dir", tmp_path / "ssd")), Store(tmp_path, "b")
     try:
@@ -212,7 +212,16 @@ def test_a_copy_needs_no_index_folder(tmp_path: Path) -> None:
         store.stop()
         copy(store.data, restored.data)
         restore(restored, "--atomic")
+        (index,) = tmp_path.glob("ssd/*/index.redb")
+        before = index.read_bytes()
+        assert "its own --index-dir" in Store(tmp_path, "b", ("--index-dir", tmp_path / "ssd")).refuses_to_start()[1]
+        assert index.read_bytes() == before
         check(restored.start().s3())
+        # A disk that has only moved keeps its index.
+        store.data.rename(tmp_path / "c")
+        store = Store(tmp_path, "c", ("--index-dir", tmp_path / "ssd"))
+        check(store.start().s3())
+        assert store.ringfort("status", codes=(0, 1))["nodes"][0]["disks"][0]["recovery"] == []
     finally:
         store.process.kill()
         restored.process.kill()

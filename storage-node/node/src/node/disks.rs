@@ -9,6 +9,7 @@ use crate::replica::DiskReplica;
 use crate::replica::start::Start;
 use parking_lot::Mutex;
 use ringfort_control::disk_layout::is_pending;
+use ringfort_control::file::{self, Secrecy};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
@@ -376,13 +377,30 @@ impl Opener {
                     parent.display()
                 ));
             }
-            (self.open)(&folder).map_err(|error| error.to_string())
+            let opened = (self.open)(&folder).map_err(|error| error.to_string())?;
+            self.claim_index(&folder, &slot.folder, id).map(|()| opened)
         });
         let away = |why| format!("cannot use the index folder {}: {why}", folder.display());
         opened
             .map(Some)
             .map_err(away)
             .map_err(NodeStartError::IndexAway)
+    }
+
+    /// Notes where an index's disk is. A copy has its original's id, and must not replace that index.
+    fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
+        let (note, own) = (index.join("owner"), disk.as_os_str().as_encoded_bytes());
+        let noted = file::read(&note).map_err(|error| error.to_string())?;
+        let owner = PathBuf::from(&*String::from_utf8_lossy(&noted.unwrap_or_default()));
+        if owner == disk || !index.is_dir() {
+            return Ok(());
+        }
+        if !self.config.disks.contains(&owner) && look_into(&owner) == Held::Disk(id) {
+            return Err(format!(
+                "it belongs to the disk in {owner:?}: give this copy its own --index-dir, or delete {note:?} if it replaces that disk"
+            ));
+        }
+        file::write_durably(&note, own, Secrecy::Plain).map_err(|error| error.to_string())
     }
 
     fn open(&self, slot: &Slot) -> Result<DiskReplica, NodeStartError> {
