@@ -293,7 +293,7 @@ async fn join_cluster(
     admin: &AdminListener,
     remember: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<Option<Membership>, Failure> {
-    let mut was_told = false;
+    let mut told = std::collections::BTreeSet::new();
     admin.waits("waiting to be admitted to the cluster");
     let joined = 'asking: loop {
         for address in &token.addresses {
@@ -308,9 +308,8 @@ async fn join_cluster(
                 Err(JoinError::Call { address, source }) if may_pass(&source) => {
                     let error = JoinError::Call { address, source };
                     admin.waits(&format!("waiting to be admitted to the cluster: {error}"));
-                    if !was_told {
+                    if told.insert(error.to_string()) {
                         tracing::warn!(%error, "cannot join yet; trying again");
-                        was_told = true;
                     }
                 }
                 Err(error) => return Err(Failure::usage(error)),

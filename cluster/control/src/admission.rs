@@ -256,7 +256,12 @@ impl Admission {
         {
             return Ok(refused(&name, why));
         }
-        if !decided((self.claim)(claim)).await? {
+        let mut claimed = decided((self.claim)(claim)).await;
+        if let (Err(error), Some(_)) = (&mut claimed, old) {
+            error.message += ". Start all other nodes. If this lasts, the check needs this node's disks: stop all nodes, empty this \
+                              --data folder but for its disks, and run `ringfort cluster restore --atomic` on each, here with --disk";
+        }
+        if !claimed? {
             return Ok(refused(
                 &name,
                 "the token has already been used or was revoked: create another one with `ringfort cluster token`",
