@@ -170,10 +170,13 @@ def test_a_pin_outlasts_a_restart_but_not_its_time(store_in: Callable[..., Store
 
 @pytest.mark.long
 def test_what_moves_after_the_pin_comes_back_from_its_old_disk(tmp_path: Path) -> None:
-    store, restored = (Store(tmp_path, disks, ("--partitions", "16")) for disks in ("ab", "cd"))
+    store, restored, straddling = (Store(tmp_path, disks, ("--partitions", "16")) for disks in ("ab", "cd", "ef"))
     try:
         fill(store.start().s3())
         store.ringfort("backup", "pin", "--for", "1h")
+        store.stop()
+        copy(store.disks[0], straddling.disks[0])
+        store.start()
         drained = store.ringfort("status")["nodes"][0]["disks"][1]["id"]
         store.ringfort("layout", "apply", "--yes", "--drain", drained)
         wait_until(lambda: store.ringfort("status", codes=(0, 1))["nodes"][0]["disks"][1]["rows"] == 0, "an empty disk", 120)
@@ -182,6 +185,9 @@ def test_what_moves_after_the_pin_comes_back_from_its_old_disk(tmp_path: Path) -
         store.ringfort("backup", "unpin")
         restore(restored, "--to-pin")
         check(restored.start().s3())
+        store.stop()
+        copy(store.disks[1], straddling.disks[1])
+        assert "moved between them" in restore(straddling, "--atomic", code=INCOMPLETE)
     finally:
         store.process.kill()
         restored.process.kill()
@@ -395,7 +401,7 @@ def test_a_key_that_was_perhaps_deleted_waits_for_the_printed_command(tmp_path: 
 
         wait_until(lambda: not plan()["obstacles"], "all disks", 60)
         before = plan()["restore"]
-        assert (len(before["copies"]), before["incomplete"]) == (3, 0)
+        assert (len(before["copies"]), before["warnings"]) == (3, [])
         print(ringfort("doctor", *at, code=1), ringfort("unsafe-recover", "--restored", *at, code=2))
         print(ringfort("unsafe-recover", "--restored", "--confirm", cluster.cluster_id, *at))
         cluster.ensure_all_running()

@@ -12,6 +12,7 @@ use ringfort_control::disk_layout;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
+use ringfort_control::restored::warnings;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::control::place;
@@ -99,6 +100,8 @@ pub fn restore(
 
     let mut holes = missing_disks(&layout, &copies, |it| is_alone || it == node);
     let pinned_at_ms = copies[0].pinned_at_ms();
+    let pin = pinned_at_ms.filter(|_| kind == CopyKind::Pinned);
+    let mut marks = Vec::new();
     for (folder, copy) in disks.iter().zip(copies) {
         let (id, shown) = (copy.ids().0, folder.display());
         if let Some(then) = copy.pinned_layout() {
@@ -108,7 +111,11 @@ pub fn restore(
         let failed = |why| Failure::failed(format!("{shown}: {why}. Repeat this command"));
         let found = copy.restore(&layout).map_err(failed)?;
         holes.extend(found.iter().map(|hole| format!("{shown}/{hole}")));
-        disk_layout::mark_restored(folder, id, &layout).map_err(Failure::start)?;
+        marks.push(disk_layout::mark_restored(folder, id, &layout, pin).map_err(Failure::start)?);
+    }
+    // Nobody reads the plan of a lone server.
+    if is_alone && pin.is_none() {
+        holes.extend(warnings(&layout, &Vec::from_iter(&marks)));
     }
     let is_whole = kind != CopyKind::Live && holes.is_empty();
     Ok(RestoreReport {

@@ -155,9 +155,7 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
         say(format!("  {disk}  last written {}", moment(*at_ms)));
     }
     say("Later writes are LOST, and later deletions and revocations are undone. The original nodes must stay stopped.".into());
-    if let count @ 1.. = report.incomplete {
-        say(count.to_string() + " partitions have too few copies: older data may be LOST too.");
-    }
+    (report.warnings.iter()).for_each(|it| say(format!("Warning: {it}.")));
     (plan.given_up.iter()).for_each(|it| say(format!("Given up for good: {it}")));
     (plan.codes_retired.iter()).for_each(|it| say(format!("The code of {it} is turned off.")));
     (plan.obstacles.iter()).for_each(|it| say(format!("Problem: {it}")));

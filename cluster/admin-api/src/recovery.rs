@@ -108,8 +108,8 @@ pub struct RecoveryPlan {
 pub struct RestoreReport {
     /// About when each `NODE/DISK` was last written before this start, in milliseconds since 1970.
     pub copies: BTreeMap<String, u64>,
-    /// The partitions with too few full copies, which may lack older writes too.
-    pub incomplete: u64,
+    /// Why the copies may lack older writes too.
+    pub warnings: Vec<String>,
     /// Afterwards: what is back, but was perhaps deleted between the copies.
     pub perhaps_deleted: BTreeSet<String>,
     /// Whether that list may lack names: a disk is silent or still merging, or only its node's log has them all.

@@ -24,7 +24,12 @@ pub fn write(disk: &Path, layout: &Layout) -> Result<(), FileError> {
 }
 
 /// Marks a disk as restored on purpose. `fallback` stands in for a copy of the layout that is missing or unreadable.
-pub fn mark_restored(disk: &Path, id: DiskId, fallback: &Layout) -> Result<(), FileError> {
+pub fn mark_restored(
+    disk: &Path,
+    id: DiskId,
+    fallback: &Layout,
+    pinned_at_ms: Option<u64>,
+) -> Result<RestoreMark, FileError> {
     let own = read(disk).unwrap_or_default();
     let layout = own.as_ref().unwrap_or(fallback);
     let id_of = |member: &Member| Some(layout.disks.get(usize::from(member.disk))?.id);
@@ -41,10 +46,11 @@ pub fn mark_restored(disk: &Path, id: DiskId, fallback: &Layout) -> Result<(), F
         is_pending: true,
         revoked: &layout.revoked | &fallback.revoked,
         rows: rows.collect(),
+        pinned_at_ms,
         ..RestoreMark::default()
     };
     file::create_folder(&disk.join(FOLDER))?;
-    write_mark(disk, &mark)
+    write_mark(disk, &mark).map(|()| mark)
 }
 
 /// Whether a disk is marked, and has not served since.

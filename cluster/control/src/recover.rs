@@ -68,6 +68,8 @@ pub struct RecoveryForecast {
     pub resumes: bool,
     /// What the disks say of their restore.
     pub copies: copies::Copies,
+    /// What those copies may lack.
+    pub warnings: Vec<String>,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
 }
@@ -318,10 +320,11 @@ fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
         .map(|(kind, count)| format!("{count} {kind}"))
         .collect();
     format!(
-        "{} given up; of {} partitions, {}",
+        "{} given up; of {} partitions, {}{}",
         given_up.join(", "),
         outlook.recovery.fates.len(),
-        counts.join(", ")
+        counts.join(", "),
+        String::from_iter(outlook.warnings.iter().flat_map(|it| ["; ", it.as_str()]))
     )
 }
 

@@ -126,11 +126,7 @@ async fn restore_report(
         let names = rows.filter_map(|it| Some(buckets.get(&it.bucket)?.clone() + it.key.as_str()));
         report.perhaps_deleted.extend(names);
     }
-    for (id, row) in (0..).map(PartitionId).zip(&base.rows) {
-        let full = copies.values().filter(|it| it.mark.rows.contains_key(&id));
-        let is_short = full.count() < base.sources_min(id, row.deciders());
-        report.incomplete += u64::from(is_short && base.row(id).is_some() && !outlook.is_done);
-    }
+    report.warnings.clone_from(&outlook.warnings);
     Ok(report)
 }
 

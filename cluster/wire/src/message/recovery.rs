@@ -105,6 +105,8 @@ pub struct RestoreMark {
     pub rows: BTreeMap<PartitionId, PastRow>,
     /// The keys that its merge found perhaps deleted.
     pub perhaps_deleted: BTreeSet<RowKey>,
+    /// The pin that it has returned to.
+    pub pinned_at_ms: Option<u64>,
 }
 
 impl RestoreMark {

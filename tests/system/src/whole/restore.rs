@@ -57,7 +57,7 @@ impl Backup {
     }
 
     /// Lists the files of a pinned disk, and reads one after another while it runs.
-    async fn of_files(cluster: &Cluster, machine: usize) -> Outcome<Self> {
+    pub async fn of_files(cluster: &Cluster, machine: usize) -> Outcome<Self> {
         let (from, to) = (
             cluster.machines[machine].lock().disk.platter.clone(),
             SimulatedDisk::new(1),
@@ -109,7 +109,10 @@ impl Backup {
         if let Some(pinned) = copy.pinned_layout() {
             disk_layout::write(&folder.join("disk"), pinned)?;
         }
-        disk_layout::mark_restored(&folder.join("disk"), copy.ids().0, &layout)?;
+        let pin = copy
+            .pinned_at_ms()
+            .filter(|_| self.kind == CopyKind::Pinned);
+        disk_layout::mark_restored(&folder.join("disk"), copy.ids().0, &layout, pin)?;
         copy.restore(&layout)?;
         machine.moved_from = None;
         Ok(restored::mark(&folder)?)

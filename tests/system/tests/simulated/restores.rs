@@ -4,6 +4,7 @@
 
 use crate::extract::fill;
 use http::Method;
+use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_catalog::{Catalog, NewKey, Role};
 use ringfort_control::disk_layout;
@@ -82,6 +83,13 @@ async fn restore_from(cluster: &Cluster, backups: &[Backup]) {
     start_from(cluster, backups, false).await.unwrap();
     recover(cluster, options()).await.unwrap();
     await_service(cluster).await.unwrap();
+}
+
+/// What a restore prints and records, even if nobody asks for its plan.
+async fn account_of(cluster: &Cluster, backups: &[Backup]) -> String {
+    start_from(cluster, backups, false).await.unwrap();
+    let recoverer = recoverer(cluster, 0).unwrap();
+    recoverer.carry_out(&options()).await.unwrap().account.what
 }
 
 async fn send(client: &Copier, method: Method, path: &str, body: &'static str) {
@@ -416,5 +424,45 @@ fn a_live_copy_is_a_problem_until_it_is_restored() {
         }
         restore_from(&cluster, &snapshots(&cluster, 0..3)).await;
         assert!(!is_reported().await);
+    });
+}
+
+#[test]
+fn copies_from_different_pins_are_reported() {
+    on_cluster(10, async |cluster| {
+        await_rest(&cluster, false).await.unwrap();
+        let (admin, mut backups) = (cluster.admin(0), Vec::new());
+        for machines in [0..3, 0..1] {
+            let body = PinRequest { for_s: 3_600 };
+            admin.call(PostBackupPin { body }).await.unwrap();
+            for machine in machines {
+                backups.push(Backup::of_files(&cluster, machine).await.unwrap());
+            }
+            admin.call(DeleteBackupPin {}).await.unwrap();
+        }
+        let account = account_of(&cluster, &backups[..3]).await;
+        assert!(!account.contains("LOST"), "{account}");
+        cluster.set_clocks(120_000);
+        let account = account_of(&cluster, &backups[1..]).await;
+        assert!(account.contains("not all from one pin"), "{account}");
+    });
+}
+
+#[test]
+fn copies_that_straddle_a_move_are_reported() {
+    on_cluster_with(11, of(5, ""), async |cluster| {
+        weigh(&cluster, &[3, 4], 0).await;
+        let mut backups = snapshots(&cluster, [0, 3, 4]);
+        weigh(&cluster, &[3, 4], 1 << 30).await;
+        weigh(&cluster, &[0, 1], 0).await;
+        // One member from before the move, and one from after it.
+        backups.extend(snapshots(&cluster, [1, 2]));
+        let newest = cluster.layout().unwrap();
+        let account = account_of(&cluster, &backups).await;
+        assert!(account.contains("8 partitions lack copies"), "{account}");
+        let restored = recoverer(&cluster, 0).unwrap().layouts.current().unwrap();
+        for (is, was) in restored.disks.iter().zip(&newest.disks) {
+            assert_eq!(is.capacity_bytes, was.capacity_bytes);
+        }
     });
 }
