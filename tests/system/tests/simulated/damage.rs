@@ -13,6 +13,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_tests::clients::client::Request;
 use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::restore::{Backup, options, recoverer, start_from};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::{ObjectKey, RowKey};
 use std::time::Duration;
@@ -170,5 +171,38 @@ fn a_suspicion_is_no_loss_while_a_holder_is_away() {
         cluster.machines[2].lock().start().unwrap();
         sleep(RECHECKS).await;
         assert_eq!(open(&cluster).await, []);
+    });
+}
+
+#[test]
+fn a_restore_lists_the_bodies_that_no_copy_has() {
+    on_cluster(8, async |cluster| {
+        restart_gateways(&cluster, Duration::from_hours(24));
+        let mut store = Store::new(&cluster).await;
+        for path in ["/plain/a", "/plain/b"] {
+            store.put(path, CHUNKED).await;
+        }
+        sleep(RECHECKS / 2).await;
+        assert_eq!(readable(&cluster).await, ClaimState::Confirmed);
+        store.lose_chunk("plain", "a").await;
+        assert_eq!(open(&cluster).await, []);
+
+        let backups = [0, 1, 2].map(|it| Backup::snapshot(&cluster, it).unwrap());
+        start_from(&cluster, &backups, false).await.unwrap();
+        let recoverer = recoverer(&cluster, 0).unwrap();
+        recoverer.carry_out(&options()).await.unwrap();
+        sleep(RECHECKS / 2).await;
+        assert_eq!(open(&cluster).await, lost(&["a"]));
+        assert_eq!(readable(&cluster).await, ClaimState::Broken);
+
+        // Only a pass of the new era confirms the rest.
+        let body = DamageQuery::default();
+        cluster
+            .admin(0)
+            .call(PostDamageAccept { body })
+            .await
+            .unwrap();
+        sleep(RECHECKS / 4).await;
+        assert_eq!(readable(&cluster).await, ClaimState::Confirmed);
     });
 }

@@ -457,12 +457,42 @@ fn copies_that_straddle_a_move_are_reported() {
         weigh(&cluster, &[0, 1], 0).await;
         // One member from before the move, and one from after it.
         backups.extend(snapshots(&cluster, [1, 2]));
-        let newest = cluster.layout().unwrap();
         let account = account_of(&cluster, &backups).await;
         assert!(account.contains("8 partitions lack copies"), "{account}");
-        let restored = recoverer(&cluster, 0).unwrap().layouts.current().unwrap();
-        for (is, was) in restored.disks.iter().zip(&newest.disks) {
-            assert_eq!(is.capacity_bytes, was.capacity_bytes);
+    });
+}
+
+#[test]
+fn a_data_disk_holds_no_secret_and_no_vote() {
+    on_cluster(12, async |cluster| {
+        await_rest(&cluster, false).await.unwrap();
+        restore_from(&cluster, &snapshots(&cluster, 0..3)).await;
+        let disk = cluster.machines[0].lock().folder().join("disk");
+        let harmless = ["boot", "scrub", "member", "layout", "restored", "running"];
+        for folder in [disk.join("member"), disk] {
+            for name in file::names_in(&folder).unwrap().unwrap() {
+                let name = name.to_str().unwrap().trim_end_matches(".new");
+                assert!(harmless.contains(&name), "{name}");
+            }
         }
+    });
+}
+
+#[test]
+fn the_newest_layout_wins() {
+    on_cluster(13, async |cluster| {
+        await_rest(&cluster, false).await.unwrap();
+        let mut backups = snapshots(&cluster, [0, 1]);
+        weigh(&cluster, &[2], 1 << 29).await;
+        backups.extend(snapshots(&cluster, [2]));
+        // Nobody else tells the old copies of it.
+        cluster.gateways.0.iter().for_each(|it| it.lock().crash());
+        cluster.world.network.lose_answers("GetLayout");
+        backups.iter().for_each(|it| it.put_back(&cluster).unwrap());
+        cluster.start_nodes().unwrap();
+        let recoverer = recoverer(&cluster, 0).unwrap();
+        let planned = recoverer.look(&options()).await.unwrap().recovery.layout;
+        let (_, disk) = planned.disk(engine(&cluster, 2).disk_id()).unwrap();
+        assert_eq!(disk.capacity_bytes, 1 << 29);
     });
 }
