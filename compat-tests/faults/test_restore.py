@@ -284,8 +284,8 @@ def advice(text: str, command: str) -> list[str]:
 
 
 @contextmanager
-def filled_cluster(folder: Path, nodes: int, disks: int = 1, **settings: str) -> Iterator[tuple[Cluster, Any]]:
-    cluster = Cluster(nodes, 1, folder=folder, disks=disks, settings={"RINGFORT_PARTITIONS": "16", **settings}).start()
+def filled_cluster(folder: Path, nodes: int, disks: int = 1, replicas: int = 3, **settings: str) -> Iterator[tuple[Cluster, Any]]:
+    cluster = Cluster(nodes, 1, replicas, folder=folder, disks=disks, settings={"RINGFORT_PARTITIONS": "16", **settings}).start()
     try:
         s3 = s3_client(cluster.endpoints[0], cluster.keys)
         fill(s3)
@@ -439,5 +439,27 @@ def test_a_copy_from_before_a_reinstall_gets_the_new_identity(tmp_path: Path) ->
             copy(tmp_path / "n1" / name, data / name)
         for it in cluster.nodes:
             ringfort("cluster", "restore", "--atomic", "--data", tmp_path / it.name, *cluster._disks(it.name))
+        recover_as_doctor_says(cluster)
+        check(s3)
+
+
+@pytest.mark.long
+def test_a_reinstall_of_the_catalogs_only_holder_says_what_helps(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3, disks=2, replicas=1) as (cluster, s3):
+        cluster.admin("layout", "apply", "--yes", "--wait", "--drain", "n1", "--drain", "n2")
+        node, data = cluster.nodes[2], tmp_path / "n3"
+        node.kill()
+        shutil.rmtree(data)
+        at = ("--data", tmp_path / "n1", "--json")
+        node.restart_argv += ["--join", json.loads(ringfort("cluster", "token", "--role", "node", "--replace", "n3", *at))["token"]]
+        node.start()
+        words = advice(node.log_with("cluster restore"), "cluster restore")
+        for process in cluster.processes:
+            process.kill()
+        shutil.rmtree(data)
+        for name in ("authority.key", "authority.crt", "admin-token"):
+            copy(tmp_path / "n1" / name, data / name)
+        for it in cluster.nodes:
+            ringfort(*words, "--data", tmp_path / it.name, *cluster._disks(it.name))
         recover_as_doctor_says(cluster)
         check(s3)

@@ -108,7 +108,9 @@ pub struct RecoveryPlan {
 pub struct RestoreReport {
     /// About when each `NODE/DISK` was last written before this start, in milliseconds since 1970.
     pub copies: BTreeMap<String, u64>,
-    /// Why the copies may lack older writes too.
+    /// The partitions with too few full copies, which may lack older writes too.
+    pub incomplete: u64,
+    /// What the copies may lack, in words.
     pub warnings: Vec<String>,
     /// Afterwards: what is back, but was perhaps deleted between the copies.
     pub perhaps_deleted: BTreeSet<String>,

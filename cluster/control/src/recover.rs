@@ -68,8 +68,6 @@ pub struct RecoveryForecast {
     pub resumes: bool,
     /// What the disks say of their restore.
     pub copies: copies::Copies,
-    /// What those copies may lack.
-    pub warnings: Vec<String>,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
 }
@@ -128,8 +126,11 @@ impl Recoverer {
             true => self.decide(&outlook, wanted).await?,
             false => self.have_taken(&outlook, wanted).await?,
         };
-        let what = in_words(&outlook, wanted);
-        self.tell(&outlook, &layout, &what).await
+        let mut what = vec![in_words(&outlook, wanted)];
+        if wanted.is_restore {
+            what.extend(crate::restored::warnings(&outlook.base, &outlook.marks()));
+        }
+        self.tell(&outlook, &layout, &what.join("; ")).await
     }
 
     /// Through the control register.
@@ -320,11 +321,10 @@ fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
         .map(|(kind, count)| format!("{count} {kind}"))
         .collect();
     format!(
-        "{} given up; of {} partitions, {}{}",
+        "{} given up; of {} partitions, {}",
         given_up.join(", "),
         outlook.recovery.fates.len(),
-        counts.join(", "),
-        String::from_iter(outlook.warnings.iter().flat_map(|it| ["; ", it.as_str()]))
+        counts.join(", ")
     )
 }
 

@@ -20,27 +20,29 @@ pub fn mark(folder: &Path) -> Result<(), FileError> {
     file::remove(&file::beside(&horizons, checksummed::SECOND)).map(drop)
 }
 
-/// Why these copies may lack data that is older than all of them.
-#[must_use]
-pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
-    let is_short = |id: PartitionId| {
+/// How many partitions have no quorum among these copies. Those from before and after a move do not add up: they may hold the
+/// same fragment, or have missed the same write.
+pub fn short_partitions(layout: &Layout, marks: &[&RestoreMark]) -> u64 {
+    let short = (0..layout.partition_count()).filter_map(|number| {
+        let id = PartitionId(number);
         let members = layout.row(id)?.deciders();
-        let pasts = marks.iter().filter_map(|it| it.rows.get(&id));
-        // Copies from before and after a move do not add up: they may hold the same fragment, or have missed the same write.
-        let sets = Vec::from_iter(pasts.map(|it| it.holders.chunks(members.len().max(1)).next()));
+        let holders = (marks.iter()).filter_map(|it| Some(&it.rows.get(&id)?.holders));
+        let sets = Vec::from_iter(holders.map(|it| &it[..members.len().min(it.len())]));
         let alike = sets.iter().map(|a| sets.iter().filter(|b| a == *b).count());
-        (alike.max().unwrap_or(0) < layout.sources_min(id, members)).then_some(())
-    };
-    let short = (0..layout.partition_count()).filter_map(|it| is_short(PartitionId(it)));
+        (alike.max().unwrap_or(0) < layout.sources_min(id, members)).then_some(id)
+    });
+    short.count() as u64
+}
+
+/// Why these copies may lack data that is older than all of them.
+pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let count @ 1.. = short.count() {
-        warnings.push(format!(
-            "{count} partitions lack copies, or moved between them: objects of any age may be LOST"
-        ));
+    if let count @ 1.. = short_partitions(layout, marks) {
+        let why = "partitions lack copies, or moved between them: objects of any age may be LOST";
+        warnings.push(format!("{count} {why}"));
     }
     if (marks.iter()).any(|it| it.pinned_at_ms != marks[0].pinned_at_ms) {
-        let why =
-            "the copies are not all from one pin: what changed between them may be LOST, or back";
+        let why = "the copies are not all from one pin: what changed between them may be LOST";
         warnings.push(why.to_owned());
     }
     warnings

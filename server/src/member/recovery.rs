@@ -9,6 +9,7 @@ use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions, name};
 use ringfort_control::recovery::RecoveryStore;
+use ringfort_control::restored::{short_partitions, warnings};
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement::partition_of_shard;
@@ -113,6 +114,9 @@ async fn restore_report(
         for bucket in catalog.list_buckets().await? {
             buckets.insert(bucket.reference.id, format!("s3://{}/", bucket.name));
         }
+    } else {
+        report.incomplete = short_partitions(base, &outlook.marks());
+        report.warnings = warnings(base, &outlook.marks());
     }
     for disk in &base.disks {
         let Some((copy, node)) = copies.get(&disk.id).zip(base.node_of(disk.id)) else {
@@ -126,7 +130,6 @@ async fn restore_report(
         let names = rows.filter_map(|it| Some(buckets.get(&it.bucket)?.clone() + it.key.as_str()));
         report.perhaps_deleted.extend(names);
     }
-    report.warnings.clone_from(&outlook.warnings);
     Ok(report)
 }
 

@@ -1,14 +1,23 @@
 //! Asks the disks whether they are restored copies, and what they held.
 
-use super::{Recoverer, name};
+use super::{Recoverer, RecoveryForecast, name};
 use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::recover::Loss;
+use ringfort_wire::message::RestoreMark;
 use ringfort_wire::message::{DiskFault, ListProcessesRequest, SurveyCopyReply, SurveyCopyRequest};
 use std::collections::BTreeMap;
 
 pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
+
+impl RecoveryForecast {
+    /// The marks of the copies that wait for the merge.
+    pub fn marks(&self) -> Vec<&RestoreMark> {
+        let marks = self.copies.values().map(|it| &it.mark);
+        marks.filter(|it| it.is_pending).collect()
+    }
+}
 
 impl Recoverer {
     /// Whether `cluster restore` has marked any disk, even one that is still being opened.

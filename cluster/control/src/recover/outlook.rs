@@ -3,7 +3,6 @@
 use super::copies::unready;
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
 use crate::recovery::AcceptedRecovery;
-use crate::restored;
 use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
@@ -64,10 +63,7 @@ impl Recoverer {
         let asked: &[NodeId] = if wanted.is_restore { &left } else { &[] };
         let copies = self.copies(&base, asked).await;
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
-        let mut warnings = Vec::new();
         if wanted.is_restore && !is_by_control {
-            let marks = copies.values().map(|it| &it.mark);
-            warnings = restored::warnings(&base, &Vec::from_iter(marks.filter(|it| it.is_pending)));
             obstacles.extend(unready(&base, &loss, &copies));
             if base.level < LEVEL && !wanted.raises_level {
                 obstacles.push(format!(
@@ -145,7 +141,6 @@ impl Recoverer {
             resumes: resumed.is_some(),
             made_from,
             copies,
-            warnings,
             base,
             loss,
             recovery,
