@@ -67,12 +67,8 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         confirm: args.confirm.clone(),
     };
     if args.confirm.is_none() || args.dry_run {
-        let plan = args
-            .admin
-            .call(PostRecoveryPlan {
-                body: wanted.clone(),
-            })
-            .await?;
+        let body = wanted.clone();
+        let plan = args.admin.call(PostRecoveryPlan { body }).await?;
         args.admin.print(&plan, print_plan)?;
         if args.dry_run || plan.is_done {
             return Ok(ExitCode::SUCCESS);
@@ -240,22 +236,14 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
     let loses = !plan.survivors.is_empty() || plan.newcomers > 0 || !plan.empty.is_empty();
     if loses && !plan.are_keys_kept {
         lines.push("In the partitions without a majority:".to_owned());
-        lines.push(
-            "  - acknowledged writes that the remaining replicas missed are LOST;".to_owned(),
-        );
-        lines.push(
-            "  - so are retentions and legal holds that they missed; those that they know stay in force;"
-                .to_owned(),
-        );
-        lines.push(
-            "  - a write that was answered with 5xx may turn out differently from what a client has already seen;"
-                .to_owned(),
-        );
-        lines
-            .push("  - deleted objects, removed buckets and access keys may come back;".to_owned());
-        lines.push(
-            "  - some objects may have lost a part of their data: reading them fails.".to_owned(),
-        );
+        let effects = [
+            "acknowledged writes that the remaining replicas missed are LOST;",
+            "so are retentions and legal holds that they missed; those that they know stay in force;",
+            "a write that was answered with 5xx may turn out differently from what a client has already seen;",
+            "deleted objects, removed buckets and access keys may come back;",
+            "some objects may have lost a part of their data: reading them fails.",
+        ];
+        lines.extend(effects.map(|it| format!("  - {it}")));
     }
     lines.push(
         "Nodes and disks that are given up never vote again, even if they come back. Gateways that are cut off together \

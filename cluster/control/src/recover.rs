@@ -10,7 +10,6 @@ mod outlook;
 
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
-use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
@@ -22,6 +21,7 @@ use ringfort_wire::message::{
     Call, NoteRecoveryRequest, OfferLayoutRequest, RecoveryAccount, TakeRecoveryReply,
     TakeRecoveryRequest,
 };
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,14 +106,8 @@ impl Recoverer {
     ///
     /// # Errors
     /// A sentence that says why nothing was done, or how far it got.
-    pub fn carry_out<'a>(
-        &'a self,
-        wanted: &'a RecoveryOptions,
-    ) -> BoxFuture<'a, Result<AppliedRecovery, String>> {
-        Box::pin(self.give_up(wanted))
-    }
-
-    async fn give_up(&self, wanted: &RecoveryOptions) -> Result<AppliedRecovery, String> {
+    #[boxed]
+    pub async fn carry_out(&self, wanted: &RecoveryOptions) -> Result<AppliedRecovery, String> {
         let outlook = self.look(wanted).await?;
         if outlook.is_done {
             let layout = Arc::clone(&outlook.base);
@@ -211,16 +205,10 @@ impl Recoverer {
             what: what.to_owned(),
         };
         let asked = layout.nodes.iter().map(|node| {
-            let (offer, note) = (
-                OfferLayoutRequest {
-                    layout: Layout::clone(layout),
-                },
-                NoteRecoveryRequest {
-                    account: account.clone(),
-                },
-            );
+            let (layout, account) = (Layout::clone(layout), account.clone());
+            let note = NoteRecoveryRequest { account };
             async move {
-                let taken = self.ask(node.id, offer).await;
+                let taken = self.ask(node.id, OfferLayoutRequest { layout }).await;
                 let noted = match (taken, outlook.is_done) {
                     // It has been said, and each account is kept once.
                     (Ok(_), true) => Ok(()),
@@ -247,15 +235,8 @@ impl Recoverer {
     }
 
     async fn ask<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, CallError> {
-        let (transport, payload) = (self.transport.as_ref(), Payload::new());
-        let asked = call(
-            transport,
-            node,
-            Lane::Metadata,
-            request,
-            payload,
-            ASK_WITHIN,
-        );
+        let (transport, lane) = (self.transport.as_ref(), Lane::Metadata);
+        let asked = call(transport, node, lane, request, Payload::new(), ASK_WITHIN);
         asked.await.map(|(reply, _)| reply)
     }
 }
@@ -274,13 +255,8 @@ fn left_of(layout: &Layout, wanted: &RecoveryOptions) -> Vec<NodeId> {
 /// Whether a layout already has everything that is wanted.
 fn is_done(layout: &Layout, wanted: &RecoveryOptions, recovery: &Recovery) -> bool {
     let is_out = |node: &NodeId| {
-        let entry = layout.nodes.iter().enumerate();
-        let mut of = entry.filter(|(_, entry)| entry.id == *node);
-        of.all(|(at, _)| {
-            let disks = layout.disks.iter();
-            let mut own = disks.filter(|disk| usize::from(disk.node) == at);
-            own.all(|disk| disk.standing == DiskStanding::Out)
-        })
+        let mut used = (layout.disks.iter()).filter(|it| it.standing != DiskStanding::Out);
+        used.all(|disk| layout.node_of(disk.id).is_none_or(|it| it.id != *node))
     };
     let is_disk_out = |disk: &DiskId| {
         let entry = layout.disk(*disk);

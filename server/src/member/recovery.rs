@@ -10,7 +10,7 @@ use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions, name};
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_control::restored::{short_partitions, warnings};
-use ringfort_ring::id::{NodeId, PartitionId};
+use ringfort_ring::id::{NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
@@ -71,12 +71,9 @@ impl Recover for NodeRecovery {
     }
 
     fn history(&self) -> RecoveryHistory {
-        RecoveryHistory {
-            recoveries: wait_in_place(|| self.store.accounts())
-                .iter()
-                .map(entry)
-                .collect(),
-        }
+        let accounts = wait_in_place(|| self.store.accounts());
+        let recoveries = accounts.iter().map(entry).collect();
+        RecoveryHistory { recoveries }
     }
 
     fn cluster_id(&self) -> String {
@@ -171,9 +168,8 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
     for ((number, row), fate) in (0_u32..).zip(&base.rows).zip(fates) {
         match fate {
             Fate::Survivors(left) => {
-                *survivors
-                    .entry((*left as u64, row.deciders().len() as u64))
-                    .or_default() += 1;
+                let of = row.deciders().len() as u64;
+                *survivors.entry((*left as u64, of)).or_default() += 1;
             }
             Fate::Newcomers(_) => newcomers += 1,
             Fate::Fragments(_) => too_few_fragments += 1,
@@ -231,11 +227,7 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
 
 /// What becomes of the system bucket: without it there are no buckets and no keys.
 fn describe_system_bucket(base: &Layout, fates: &[Fate]) -> String {
-    let PartitionId(number) = partition_of_shard(
-        [0; 16],
-        ringfort_ring::id::Shard(0),
-        base.standard_partitions(),
-    );
+    let PartitionId(number) = partition_of_shard([0; 16], Shard(0), base.standard_partitions());
     let fate = usize::try_from(number).ok().and_then(|at| fates.get(at));
     match fate {
         Some(Fate::Untouched | Fate::TurnedBack) => "all are kept".to_owned(),

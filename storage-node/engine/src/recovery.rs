@@ -85,31 +85,25 @@ pub(crate) fn open(
         false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
     };
     let names = disk.list().map_err(io_failure("list the data folder"))?;
+    let reopen = |doubt: String| {
+        tracing::warn!(doubt, "rebuilding the index from the segments");
+        open(disk, watchdog, options, Some(doubt))
+    };
     match Recovery::begin(disk, watchdog, options, &names, rebuild)? {
         Ok(opening) => match opening.finish() {
-            Err((_, Some(doubt))) if is_first => reopen(disk, watchdog, options, doubt),
+            Err((_, Some(doubt))) if is_first => reopen(doubt),
             Err((error, _)) => Err(error),
             Ok(mut opened) => {
                 opened.report.missing_segments.extend(missing);
                 Ok(opened)
             }
         },
-        Err(doubt) if is_first => reopen(disk, watchdog, options, doubt),
+        Err(doubt) if is_first => reopen(doubt),
         Err(doubt) => Err(EngineError::Io {
             what: "rebuild the index".to_owned(),
             message: doubt,
         }),
     }
-}
-
-fn reopen(
-    disk: &Arc<dyn Disk>,
-    watchdog: &Arc<Watchdog>,
-    options: &EngineOptions,
-    doubt: String,
-) -> Result<RecoveredEngine, EngineError> {
-    tracing::warn!(doubt, "rebuilding the index from the segments");
-    open(disk, watchdog, options, Some(doubt))
 }
 
 struct Recovery {

@@ -147,18 +147,14 @@ async fn ask(
 /// Records on the disk that its start was confirmed.
 async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     let own = disk.clone();
-    match spawn_blocking(move || own.start().finish(place)).await {
-        Ok(Ok(())) => true,
-        Ok(Err(error)) => {
-            tracing::error!(%error, disk = %disk.id(), "a disk cannot vote");
-            disk.start().refuse(DiskFault::Failed, error.to_string());
-            false
-        }
-        Err(error) => {
-            disk.start().refuse(DiskFault::Failed, error.to_string());
-            false
-        }
-    }
+    let error = match spawn_blocking(move || own.start().finish(place)).await {
+        Ok(Ok(())) => return true,
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!(%error, disk = %disk.id(), "a disk cannot vote");
+    disk.start().refuse(DiskFault::Failed, error);
+    false
 }
 
 /// Ends an old copy's identities up to that layout version; `None` if that fails.

@@ -3,7 +3,6 @@
 use super::copies::unready;
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
 use crate::recovery::AcceptedRecovery;
-use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
@@ -14,6 +13,7 @@ use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
 };
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -28,14 +28,8 @@ impl Recoverer {
     ///
     /// # Errors
     /// A sentence, if there is no layout to inspect or no recovery is possible.
-    pub fn look<'a>(
-        &'a self,
-        wanted: &'a RecoveryOptions,
-    ) -> BoxFuture<'a, Result<RecoveryForecast, String>> {
-        Box::pin(self.look_at(wanted))
-    }
-
-    async fn look_at(&self, wanted: &RecoveryOptions) -> Result<RecoveryForecast, String> {
+    #[boxed]
+    pub async fn look(&self, wanted: &RecoveryOptions) -> Result<RecoveryForecast, String> {
         let (base, survey) = self.survey().await?;
         let loss = Loss {
             nodes: wanted.nodes.clone(),
@@ -158,13 +152,10 @@ impl Recoverer {
                 let request = SurveyRecoveryRequest {
                     known: place(&layout),
                 };
-                async move { (node.id, self.ask(node.id, request).await) }
+                async move { Some((node.id, self.ask(node.id, request).await.ok()?)) }
             });
             let answers = futures_util::future::join_all(asked).await;
-            let survey: Survey = answers
-                .into_iter()
-                .filter_map(|(node, answer)| Some((node, answer.ok()?)))
-                .collect();
+            let survey: Survey = answers.into_iter().flatten().collect();
             let newest = survey
                 .values()
                 .filter_map(|reply| reply.layout.as_ref())
@@ -181,14 +172,12 @@ impl Recoverer {
 
     /// How those that answer stand in the control register.
     async fn standings(&self, survey: &Survey) -> Standings {
-        let asked = survey
-            .keys()
-            .map(|node| async { (*node, self.ask(*node, ControlStandingRequest {}).await) });
+        let asked = survey.keys().map(|node| async {
+            let standing = self.ask(*node, ControlStandingRequest {}).await;
+            Some((*node, standing.ok()?))
+        });
         let answers = futures_util::future::join_all(asked).await;
-        let answers = answers.into_iter();
-        answers
-            .filter_map(|(node, answer)| Some((node, answer.ok()?)))
-            .collect()
+        answers.into_iter().flatten().collect()
     }
 
     /// The replicas whose identity has ended, according to the remaining nodes.
