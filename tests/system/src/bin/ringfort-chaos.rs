@@ -91,6 +91,9 @@ struct Options {
     /// Clients, each with one request at a time
     #[arg(long, default_value_t = 24)]
     clients: u32,
+    /// How long each client pauses between two operations, for a lighter load
+    #[arg(long, default_value_t = 0)]
+    pause_ms: u64,
     /// Keys of a history
     #[arg(long, default_value_t = 48)]
     keys: u32,
@@ -111,7 +114,7 @@ fn main() -> ExitCode {
             .chain(Nemesis::INCIDENTS)
             .chain([Nemesis::LyingDisks])
         {
-            println!("{:<18} {}", nemesis.name(), nemesis.what());
+            println!("{:<19} {}", nemesis.name(), nemesis.what());
         }
         return ExitCode::SUCCESS;
     }
@@ -143,15 +146,19 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     });
     eprintln!("seed {seed}");
     let entries = entries(options, seed)?;
+    let strikes = |nemesis| entries.iter().any(|it| it.0.contains(&nemesis));
     let plan = Plan {
         ringfort: binary(options)?,
         nodes: options.nodes,
         gateways: 2,
         replicas: options.replicas,
         partitions: 256,
+        has_tls: strikes(Nemesis::CertificateExpired),
+        has_system_disks: strikes(Nemesis::SystemDiskFull),
     };
     let settings = Settings {
         clients: options.clients,
+        pause: Duration::from_millis(options.pause_ms),
         keys: options.keys,
         replicas: options.replicas,
         lasts: Duration::from_secs_f64(if options.ci { 2.0 } else { options.seconds }),

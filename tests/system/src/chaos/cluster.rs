@@ -6,15 +6,18 @@ mod restarts;
 
 use super::machine::Machine;
 use super::network::{PORT, make_bridge};
+use super::tls::{Authority, Ports, YEAR};
 use super::tool;
 use crate::clients::cluster::AccessKey;
+use crate::clients::reach::Reach as _;
+use ringfort_tls::Trust;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const ADMIN_PORT: u16 = 9011;
 const S3_PORT: u16 = 9000;
@@ -47,6 +50,10 @@ pub struct Plan {
     pub replicas: u8,
     /// Partitions.
     pub partitions: u32,
+    /// Whether the gateways speak TLS.
+    pub has_tls: bool,
+    /// Whether each node has its `--data` and its `--disk` on different file systems.
+    pub has_system_disks: bool,
 }
 
 /// What `ringfort cluster init` says.
@@ -142,6 +149,7 @@ pub struct Cluster {
     pub access: AccessKey,
     /// Whether bits have ever flipped in its segments.
     pub has_rotted: bool,
+    authority: Option<Authority>,
     ringfort: PathBuf,
     admin_token: String,
     /// Nodes that were asked to give up what they hold.
@@ -165,7 +173,15 @@ impl Cluster {
             (name, given.unwrap_or_else(|| value.to_owned()))
         });
         let machine = |role: &str, name: String, number: u8| {
-            Machine::make(&plan.ringfort, role, &name, number, &variables)
+            let has_system_disk = plan.has_system_disks && role == "node";
+            Machine::make(
+                &plan.ringfort,
+                role,
+                &name,
+                number,
+                has_system_disk,
+                &variables,
+            )
         };
         let nodes: Result<Vec<_>, _> = (1..=plan.nodes)
             .map(|number| machine("node", format!("n{number}"), 10 + number))
@@ -177,7 +193,7 @@ impl Cluster {
         let made = initialise(plan, &nodes[0])?;
         nodes[0].start(&[])?;
         for (node, token) in nodes[1..].iter_mut().zip(&made.join_tokens.nodes) {
-            let mut more = addresses(node);
+            let mut more = node_arguments(node)?;
             more.extend(["--name", node.name(), "--join", token].map(str::to_owned));
             node.start(&more)?;
         }
@@ -188,6 +204,7 @@ impl Cluster {
                 id: made.access_key,
                 secret: made.secret_key,
             },
+            authority: plan.has_tls.then(Authority::new).transpose()?,
             ringfort: plan.ringfort.clone(),
             admin_token: made.admin_token,
             drained: Vec::new(),
@@ -200,6 +217,10 @@ impl Cluster {
             let (s3, admin) = (at(gateway, S3_PORT), at(gateway, ADMIN_PORT));
             let (s3, admin) = (s3.to_string(), admin.to_string());
             let more = ["--listen", &s3, "--admin-listen", &admin, "--join", token];
+            if let Some(authority) = &cluster.authority {
+                let file = authority.issue(&gateway.place, YEAR)?;
+                gateway.set_variable("RINGFORT_TLS_CERT", file);
+            }
             gateway.start(&more.map(str::to_owned))?;
         }
         cluster.gateways = gateways;
@@ -208,10 +229,13 @@ impl Cluster {
     }
 
     /// Where S3 is spoken.
-    #[must_use]
-    pub fn endpoints(&self) -> Vec<String> {
-        let address = |gateway| at(gateway, S3_PORT).to_string();
-        self.gateways.iter().map(address).collect()
+    pub(super) fn endpoints(&self) -> Ports {
+        let addresses = self.gateways.iter().map(|gateway| at(gateway, S3_PORT));
+        Ports(addresses.collect(), self.trust().cloned())
+    }
+
+    fn trust(&self) -> Option<&Trust> {
+        self.authority.as_ref().map(|it| &it.trust)
     }
 
     /// Waits until every process says that it is ready. A node whose disk was given up is not, before it has another.
@@ -220,8 +244,10 @@ impl Cluster {
     /// Who is not, after so long.
     pub fn wait_ready(&mut self, patience: Duration) -> Result<(), String> {
         wait(patience, || {
-            let mut all = self.nodes.iter().chain(&self.gateways);
-            let Some(machine) = all.find(|machine| !is_ready(at(machine, ADMIN_PORT))) else {
+            let nodes = self.nodes.iter().map(|it| (it, None));
+            let mut all = nodes.chain(self.gateways.iter().map(|it| (it, self.trust())));
+            let Some((machine, _)) = all.find(|(it, trust)| !is_ready(at(it, ADMIN_PORT), *trust))
+            else {
                 return Ok(());
             };
             let why = format!("{} is not ready", machine.name());
@@ -374,6 +400,11 @@ impl Cluster {
     /// # Errors
     /// The system refuses, or the cluster.
     pub fn mend(&mut self) -> Result<(), String> {
+        if let Some(authority) = &self.authority {
+            for gateway in &self.gateways {
+                authority.issue(&gateway.place, YEAR)?;
+            }
+        }
         for machine in self.nodes.iter_mut().chain(&mut self.gateways) {
             let mended = machine.mend();
             mended.map_err(|why| format!("{}: {why}", machine.name()))?;
@@ -398,8 +429,8 @@ impl Cluster {
 fn initialise(plan: &Plan, first: &Machine) -> Result<Made, String> {
     let mut command = first.place.command(&plan.ringfort);
     command.args(["cluster", "init", "--json", "--data"]);
-    command.arg(first.disk.folder());
-    command.args(addresses(first));
+    command.arg(first.folder());
+    command.args(node_arguments(first)?);
     command.args(["--name", first.name()]);
     command.args(["--nodes", &plan.nodes.to_string()]);
     command.args(["--gateways", &plan.gateways.to_string()]);
@@ -409,13 +440,18 @@ fn initialise(plan: &Plan, first: &Machine) -> Result<Made, String> {
     serde_json::from_str(&said).map_err(|error| format!("cluster init: {error}"))
 }
 
-fn addresses(node: &Machine) -> Vec<String> {
-    vec![
+fn node_arguments(node: &Machine) -> Result<Vec<String>, String> {
+    let mut arguments = vec![
         "--listen".to_owned(),
         at(node, PORT).to_string(),
         "--admin-listen".to_owned(),
         at(node, ADMIN_PORT).to_string(),
-    ]
+    ];
+    if node.system_disk.is_some() {
+        std::fs::create_dir_all(node.segments()).map_err(|error| error.to_string())?;
+        arguments.extend(["--disk".to_owned(), node.segments().display().to_string()]);
+    }
+    Ok(arguments)
 }
 
 fn at(machine: &Machine, port: u16) -> SocketAddr {
@@ -423,30 +459,34 @@ fn at(machine: &Machine, port: u16) -> SocketAddr {
 }
 
 /// Whether `/health/ready` answers 200.
-fn is_ready(address: SocketAddr) -> bool {
-    let ask = || -> std::io::Result<bool> {
-        let patience = Duration::from_secs(2);
-        let mut stream = TcpStream::connect_timeout(&address, patience)?;
-        stream.set_read_timeout(Some(patience))?;
+fn is_ready(address: SocketAddr, trust: Option<&Trust>) -> bool {
+    let ask = async {
+        let mut stream = Ports(vec![address], trust.cloned()).connect(0).await?;
         let asked = format!("GET /health/ready HTTP/1.1\r\nhost: {address}\r\n\r\n");
-        stream.write_all(asked.as_bytes())?;
+        stream.write_all(asked.as_bytes()).await?;
+        stream.flush().await?;
         let mut status = [0; 12];
-        stream.read_exact(&mut status)?;
-        Ok(status.ends_with(b" 200"))
+        stream.read_exact(&mut status).await?;
+        std::io::Result::Ok(status.ends_with(b" 200"))
     };
-    ask().unwrap_or(false)
+    let ask = async { tokio::time::timeout(Duration::from_secs(4), ask).await? };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.and_then(|it| it.block_on(ask)).unwrap_or(false)
 }
 
 /// Asks until it is so.
 fn wait(patience: Duration, mut probe: impl FnMut() -> Result<(), String>) -> Result<(), String> {
-    let give_up = Instant::now() + patience;
+    let began = Instant::now();
     loop {
         match probe() {
             Ok(()) => return Ok(()),
-            Err(why) if Instant::now() > give_up => {
+            Err(why) if began.elapsed() > patience => {
                 return Err(format!("not within {} s: {why}", patience.as_secs()));
             }
-            Err(_) => std::thread::sleep(Duration::from_millis(100)),
+            // Most probes start a process, which takes time from the cluster.
+            Err(_) => std::thread::sleep(Duration::from_millis(100) + began.elapsed() / 10),
         }
     }
 }

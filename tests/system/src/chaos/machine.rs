@@ -18,6 +18,8 @@ pub struct Machine {
     pub place: Place,
     /// Its file system.
     pub disk: Disk,
+    /// Another one for `--data`, if that lies apart from the segments.
+    pub system_disk: Option<Disk>,
     process: Process,
     // Ended before the process, which could not be ended else.
     trace: Option<Trace>,
@@ -37,15 +39,25 @@ impl Machine {
         role: &str,
         name: &str,
         number: u8,
+        has_system_disk: bool,
         variables: &[(&'static str, String)],
     ) -> Result<Self, String> {
         let place = Place::make(name, number)?;
         let disk = Disk::make(name)?;
-        let folder = disk.folder().display().to_string();
+        let system_disk = has_system_disk
+            .then(|| Disk::make(&format!("{name}-system")))
+            .transpose()?;
+        let folder = system_disk
+            .as_ref()
+            .unwrap_or(&disk)
+            .folder()
+            .display()
+            .to_string();
         let arguments = vec![role.to_owned(), "--data".to_owned(), folder];
         Ok(Self {
             place,
             disk,
+            system_disk,
             process: Process::new(program.to_owned(), arguments, log_of(name)),
             trace: None,
             clock: None,
@@ -58,6 +70,17 @@ impl Machine {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.place.name
+    }
+
+    /// Its process's `--data`.
+    #[must_use]
+    pub fn folder(&self) -> PathBuf {
+        self.system_disk.as_ref().unwrap_or(&self.disk).folder()
+    }
+
+    /// Gives its process a variable from the next start on.
+    pub fn set_variable(&mut self, name: &'static str, value: String) {
+        self.variables.push((name, value));
     }
 
     /// Starts its process. `more`: what the first start says beside.
@@ -104,7 +127,10 @@ impl Machine {
             // One that does not run acknowledges nothing.
             let _ = machine.pause();
         }
-        let mut disks: Vec<_> = machines.iter_mut().map(|it| &mut it.disk).collect();
+        let mut disks: Vec<_> = machines
+            .iter_mut()
+            .flat_map(|it| it.system_disk.iter_mut().chain([&mut it.disk]))
+            .collect();
         Disk::lose_power(&mut disks)?;
         machines.iter_mut().for_each(|machine| machine.kill());
         Ok(())
@@ -196,6 +222,7 @@ impl Machine {
             self.kill();
         }
         self.disk.mend()?;
+        self.system_disk.iter_mut().try_for_each(Disk::mend)?;
         self.start(&[])
     }
 }

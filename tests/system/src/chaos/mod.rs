@@ -34,6 +34,7 @@ pub mod sandbox;
 pub mod segments;
 mod small_files;
 pub mod table;
+mod tls;
 pub mod tool;
 pub mod trace;
 mod versions;

@@ -59,6 +59,8 @@ pub enum Nemesis {
     LargePackets,
     ClockAhead,
     Clock1970,
+    CertificateExpired,
+    SystemDiskFull,
 }
 
 /// Who suffers.
@@ -130,12 +132,14 @@ impl Nemesis {
     ];
 
     /// Those that test the health report, and last long enough for that.
-    pub const INCIDENTS: [Self; 8] = [
+    pub const INCIDENTS: [Self; 10] = [
         Self::RollingRestart,
         Self::Strangers,
         Self::NoGateway,
         Self::CallsBlocked,
         Self::LargePackets,
+        Self::CertificateExpired,
+        Self::SystemDiskFull,
         Self::ClockAhead,
         Self::Clock1970,
         Self::CrashLoop,
@@ -149,6 +153,8 @@ impl Nemesis {
             Self::CrashLoop => "process-crashing",
             Self::CallsBlocked => "node-cut-off",
             Self::ClockAhead => "clocks-astray",
+            Self::CertificateExpired => "certificate-invalid",
+            Self::SystemDiskFull => "folder-unwritable",
             _ => return None,
         })
     }
@@ -255,6 +261,11 @@ impl Nemesis {
             Self::LargePackets => ("large-packets", "a gateway's large packets reach no node"),
             Self::ClockAhead => ("clock-ahead", "a gateway's clock is 30 s ahead"),
             Self::Clock1970 => ("clock-1970", "a gateway's clock shows 1970"),
+            Self::CertificateExpired => ("certificate-expired", "a gateway's certificate expires"),
+            Self::SystemDiskFull => (
+                "system-disk-full",
+                "all nodes but one restart with a full system disk",
+            ),
             Self::LyingDisks => (
                 "lying-disks",
                 "all machines lose power, and no sync was ever done: writes must be lost, or nothing is tested here",
@@ -278,13 +289,16 @@ impl Nemesis {
             | Self::PartitionGateway
             | Self::ClockGateway
             | Self::LargePackets
+            | Self::CertificateExpired
             | Self::ClockAhead
             | Self::Clock1970
             | Self::ClockFarGateway => Suffers::Gateway,
             Self::OneReplica | Self::FiveReplicas => Suffers::Nobody,
-            Self::PowerLossAll | Self::LyingDisks | Self::ClockAll | Self::NoGateway => {
-                Suffers::Everybody
-            }
+            Self::PowerLossAll
+            | Self::LyingDisks
+            | Self::ClockAll
+            | Self::NoGateway
+            | Self::SystemDiskFull => Suffers::Everybody,
             Self::Drain | Self::ClockSkew => Suffers::Bystander,
             _ => Suffers::Node,
         }
@@ -383,6 +397,8 @@ impl Nemesis {
             Self::CrashLoop => return cluster.crash_repeatedly(victims.node),
             Self::CallsBlocked => return cluster.conductor()?.strike_wire(&Fault::NoCalls),
             Self::NoGateway => return cluster.gateways.iter_mut().try_for_each(Machine::stop),
+            Self::CertificateExpired => return cluster.expire_certificate(victims.gateway),
+            Self::SystemDiskFull => return cluster.fill_system_disks(),
             Self::OneReplica => return cluster.change_replicas(1),
             Self::FiveReplicas => return cluster.change_replicas(5),
             Self::SmallFiles => return cluster.damage_small_file(victims.node, random),
@@ -468,6 +484,8 @@ impl Nemesis {
             | Self::Strangers
             | Self::CrashLoop
             | Self::CallsBlocked
+            | Self::CertificateExpired
+            | Self::SystemDiskFull
             | Self::NoGateway
             | Self::LyingDisks
             | Self::ClockAll

@@ -10,7 +10,6 @@ use super::versions;
 use crate::clients;
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::{Client, Request};
-use crate::clients::reach::OverTcp;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
 use crate::clients::witness::{self, SHOWS_WITHIN};
 use crate::random::Random;
@@ -45,6 +44,8 @@ const BUCKET: &str = "chaos";
 pub struct Settings {
     /// Clients, each with one request at a time.
     pub clients: u32,
+    /// What each client adds to its pause between two operations.
+    pub pause: Duration,
     /// Keys a round.
     pub keys: u32,
     /// N.
@@ -98,7 +99,7 @@ impl Rounds {
         runtime: Handle,
     ) -> Result<Self, String> {
         let clients = clients::cluster::Cluster::new(
-            Arc::new(OverTcp(cluster.endpoints())),
+            Arc::new(cluster.endpoints()),
             cluster.access.clone(),
             Environment::os(),
         );
@@ -335,7 +336,7 @@ impl Rounds {
             keys: 6,
             seed: register.seed ^ 1,
             // They are to be there, not to take the others' time.
-            pause: Duration::from_millis(20),
+            pause: register.pause + Duration::from_millis(20),
             ..register.clone()
         };
         let spawn = |which: Beside| {
@@ -413,6 +414,7 @@ impl Rounds {
             name: format!("r{}", self.number),
             clients: self.settings.clients,
             keys: self.settings.keys,
+            pause: self.settings.pause,
             seed: self.random.bits(),
             mix: Mix {
                 list: 1,

@@ -19,7 +19,7 @@ pub(super) async fn run(
 ) -> Versioned {
     let workload = Workload {
         seed: register.seed ^ 2,
-        pause: Duration::from_millis(60),
+        pause: register.pause + Duration::from_millis(60),
         ..register
     };
     Versioned::run(&clients, &workload, stop).await

@@ -52,9 +52,16 @@ impl Cluster {
                     && (failure.is_some() || !has("partitions-without-quorum"))
             }
         };
-        let has_one = |code: &str| problems.iter().filter(|it| it.code == code).count() == 1;
-        let is_named = nemeses.iter().filter_map(|it| it.finding()).all(has_one);
-        (is_right && is_named).then_some(()).ok_or(said)
+        let is_named = nemeses.iter().all(|nemesis| match nemesis.finding() {
+            Some(code) if *nemesis == Nemesis::SystemDiskFull => has(code),
+            Some(code) => problems.iter().filter(|it| it.code == code).count() == 1,
+            None => true,
+        });
+        // The control of this rule: the client must notice a fault that stops it.
+        let stops_clients =
+            |it: &Nemesis| matches!(it, Nemesis::NoGateway | Nemesis::CertificateExpired);
+        let is_felt = failure.is_some() || !nemeses.iter().any(stops_clients);
+        (is_right && is_named && is_felt).then_some(()).ok_or(said)
     }
 
     /// Waits until the report is clear. Damage outlasts its fault, so then only the service counts.
@@ -97,6 +104,28 @@ impl Cluster {
             self.nodes[node].kill();
             self.nodes[node].start(&[])?;
             self.wait_ready(PATIENCE)
+        })
+    }
+
+    /// Gives a running gateway a certificate that is about to expire, and returns when it has.
+    pub(in crate::chaos) fn expire_certificate(&self, gateway: usize) -> Result<(), String> {
+        // A process reads the file every five seconds.
+        const LASTS: Duration = Duration::from_secs(12);
+        let authority = self.authority.as_ref().ok_or("the gateways have no TLS")?;
+        authority.issue(&self.gateways[gateway].place, LASTS)?;
+        std::thread::sleep(LASTS);
+        Ok(())
+    }
+
+    /// Fills the system disks of all nodes but the last, and restarts those nodes.
+    pub(in crate::chaos) fn fill_system_disks(&mut self) -> Result<(), String> {
+        self.nodes.iter_mut().rev().skip(1).try_for_each(|node| {
+            node.stop()?;
+            node.system_disk
+                .as_ref()
+                .ok_or("it has no system disk")?
+                .fill()?;
+            node.start(&[])
         })
     }
 

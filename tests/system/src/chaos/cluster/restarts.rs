@@ -21,7 +21,7 @@ impl Cluster {
         })?;
         let machine = &mut self.nodes[node];
         machine.kill();
-        let damage = small_files::damage(&machine.disk.folder(), &machine.segments(), random);
+        let damage = small_files::damage(&machine.folder(), &machine.segments(), random);
         let damage = damage.map_err(|error| error.to_string())?;
         for start in ["first", "second"] {
             self.nodes[node].kill();
@@ -37,7 +37,7 @@ impl Cluster {
 
     /// Whether a node is ready, and has no other disks than these.
     fn is_back(&self, node: usize, disks: &[String]) -> Result<(), String> {
-        if !is_ready(at(&self.nodes[node], ADMIN_PORT)) {
+        if !is_ready(at(&self.nodes[node], ADMIN_PORT), None) {
             return Err("the node is not ready".to_owned());
         }
         let now = self.disks_in_use(node)?;
