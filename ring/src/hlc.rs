@@ -7,6 +7,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 const COUNTER_BITS: u32 = 16;
+/// How far a client's clock may be from ours, either way. S3 refuses a signature whose date is further off.
+pub const CLIENT_SKEW_MAX_MS: u64 = 15 * 60 * 1_000;
 
 /// A point of hybrid time. Orders first by milliseconds, then by counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]

@@ -10,12 +10,21 @@ use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::time::Instant;
 
-const KINDS: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Read,
+    Write,
+    ChunkRead,
+    ChunkWrite,
+    Other,
+}
+
+const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
 /// How many of each second's calls a node times at its own end.
 const SAMPLES_MAX: u64 = 100;
 
-/// A disk's id, an index into [`KINDS`], and whether the disk's node measures.
-type Series = (u128, usize, bool);
+/// A disk's id, the kind of call, and whether the disk's node measures.
+type Series = (u128, Kind, bool);
 
 #[derive(Default)]
 pub(crate) struct Latencies {
@@ -80,17 +89,17 @@ impl Coordinator {
 
     pub(crate) fn time(&self, request: &Request, timeline: Option<Timeline>) -> Option<CallTimer> {
         let (to, kind) = match request {
-            Request::Read(it) => (it.to, 0),
-            Request::Accept(it) => (it.to, 1),
-            Request::FetchChunk(it) => (it.to, 2),
-            Request::FetchSealedChunk(it) => (it.range.to, 2),
-            Request::StoreChunk(it) => (it.to, 3),
-            Request::StoreSealedChunk(it) => (it.0.to, 3),
-            Request::Prepare(it) => (it.to, 4),
-            Request::ReadParts(it) => (it.to, 4),
-            Request::LinkChunk(it) => (it.to, 4),
-            Request::List(it) => (it.shards.first()?.to, 4),
-            Request::CompareList(it) => (it.list.shards.first()?.to, 4),
+            Request::Read(it) => (it.to, Kind::Read),
+            Request::Accept(it) => (it.to, Kind::Write),
+            Request::FetchChunk(it) => (it.to, Kind::ChunkRead),
+            Request::FetchSealedChunk(it) => (it.range.to, Kind::ChunkRead),
+            Request::StoreChunk(it) => (it.to, Kind::ChunkWrite),
+            Request::StoreSealedChunk(it) => (it.0.to, Kind::ChunkWrite),
+            Request::Prepare(it) => (it.to, Kind::Other),
+            Request::ReadParts(it) => (it.to, Kind::Other),
+            Request::LinkChunk(it) => (it.to, Kind::Other),
+            Request::List(it) => (it.shards.first()?.to, Kind::Other),
+            Request::CompareList(it) => (it.list.shards.first()?.to, Kind::Other),
             _ => return None,
         };
         Some(CallTimer {
@@ -111,16 +120,16 @@ impl Coordinator {
         if round.is_multiple_of(30) {
             recent[0] = take(&mut recent[1]);
         }
-        for (series, counts) in counts {
-            let (disk, kind, is_at_node) = (DiskId::from_u128(series.0), KINDS[series.1], series.2);
+        for (series @ (disk, kind, is_at_node), counts) in counts {
+            let (disk, name) = (DiskId::from_u128(disk), KIND_NAMES[kind as usize]);
             let [calls, slow_calls, total_us, errors] = counts.map(AtomicU64::into_inner);
             if !is_at_node && let Some(node) = layout.as_ref().and_then(|it| it.node_of(disk)) {
-                metrics::disk_calls(&node.name, disk, kind, [calls, total_us, errors]);
+                metrics::disk_calls(&node.name, disk, name, [calls, total_us, errors]);
             }
             // The other calls differ too much to be compared.
-            for sums in recent.iter_mut().filter(|_| kind != "other") {
+            for sums in recent.iter_mut().filter(|_| kind != Kind::Other) {
                 let sum = sums.entry(series).or_default();
-                (sum.disk, sum.kind, sum.is_at_node) = (disk, kind.to_owned(), is_at_node);
+                (sum.disk, sum.kind, sum.is_at_node) = (disk, name.to_owned(), is_at_node);
                 sum.calls += calls;
                 sum.slow_calls += slow_calls;
                 sum.total_us += total_us;

@@ -3,6 +3,7 @@
 use crate::Gateway;
 use ringfort_catalog::CatalogError::{Busy, Write};
 use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
+use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::transport::BoxFuture;
 use std::io;
@@ -16,8 +17,6 @@ use tokio::time::{Instant, sleep, timeout};
 const WITHIN: Duration = Duration::from_secs(6);
 /// After a failure, the pause grows from the first to the second.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// S3 refuses a signature whose date is further off.
-const SKEW_MAX_MS: u64 = 15 * 60 * 1_000;
 
 /// Connects to the gateway's own port as a client does, and calls [`ask`].
 pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
@@ -100,7 +99,7 @@ impl Gateway {
         let asked = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         asked.map_err(|error| format!("a request to its own port fails ({error})"))?;
         let ahead_ms = self.coordinator().clock_ahead_ms().unwrap_or(0);
-        if ahead_ms.unsigned_abs() > SKEW_MAX_MS {
+        if ahead_ms.unsigned_abs() > CLIENT_SKEW_MAX_MS {
             return Err("its clock is too far off to accept signatures".to_owned());
         }
         // A gateway that is only busy has a free place in a moment.

@@ -9,6 +9,7 @@ use crate::{CommitOutcome, Mutation, ObjectHandle, PendingPut, Round, WriteRecei
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, behind_rows};
+use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -21,9 +22,6 @@ use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, OpenUpload, UploadEnd};
 use ringfort_types::merge::Origin;
 use std::collections::HashSet;
-
-/// A date that is further ahead comes from a wrong clock. Signed requests have the same limit.
-const CLOCK_SKEW_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// An object that is about to become a version. The commit sets its version, its date and its default retention.
 pub(crate) struct NewObject {
@@ -279,7 +277,7 @@ impl Round<'_, KeyState> {
         let newest = self.seen.state.and_then(|state| state.versions().newest);
         let before_ms = newest.map_or(0, |newest| newest.made_ms);
         let is_misdated =
-            self.bucket.has_foreign_versions() && before_ms > now_ms + CLOCK_SKEW_MS_MAX;
+            self.bucket.has_foreign_versions() && before_ms > now_ms + CLIENT_SKEW_MAX_MS;
         Version {
             id: self.seen.ballot,
             is_null: self.bucket.versioning != Versioning::Enabled,

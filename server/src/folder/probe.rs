@@ -8,14 +8,16 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(5);
 
 /// The result for each folder; `None` where its disk did not answer. Blocks.
-pub(crate) fn each<T: Send + 'static>(folders: &[PathBuf], look: fn(&Path) -> T) -> Vec<Option<T>> {
+pub(crate) fn each<T: Send + 'static>(
+    folders: &[PathBuf],
+    look: impl Fn(&Path) -> T + Clone + Send + 'static,
+) -> Vec<Option<T>> {
     let mut found: Vec<Option<T>> = folders.iter().map(|_| None).collect();
     let (sender, answers) = mpsc::channel();
     for (at, folder) in folders.iter().enumerate() {
-        let sender = sender.clone();
-        let own = folder.clone();
+        let (sender, own, own_look) = (sender.clone(), folder.clone(), look.clone());
         // The receiver is gone if the answer is late.
-        let answer = move || drop(sender.send((at, look(&own))));
+        let answer = move || drop(sender.send((at, own_look(&own))));
         if std::thread::Builder::new().spawn(answer).is_err() {
             found[at] = Some(look(folder));
         }
@@ -28,6 +30,9 @@ pub(crate) fn each<T: Send + 'static>(folders: &[PathBuf], look: fn(&Path) -> T)
 }
 
 /// Like [`each`], for one folder.
-pub(crate) fn one<T: Send + 'static>(folder: &Path, look: fn(&Path) -> T) -> Option<T> {
+pub(crate) fn one<T: Send + 'static>(
+    folder: &Path,
+    look: impl Fn(&Path) -> T + Clone + Send + 'static,
+) -> Option<T> {
     each(&[folder.to_owned()], look).pop().flatten()
 }

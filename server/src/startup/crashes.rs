@@ -3,18 +3,16 @@
 use crate::folder::probe;
 use ringfort_control::file::{self, FolderLock};
 use ringfort_coordinator::Coordinator;
-use std::path::Path;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::io::ErrorKind::TimedOut;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 const REMEMBERED_S: u64 = 3_600;
 const REMEMBERED_MAX: usize = 100;
-/// The folder's disk may hang.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(1);
 
 /// The record of starts. It holds the folder's lock.
-pub(super) struct Starts(Arc<FolderLock>);
+pub(super) struct Starts(Arc<FolderLock>, PathBuf);
 
 impl Starts {
     /// Adds this start, and reports those that followed a crash.
@@ -26,7 +24,7 @@ impl Starts {
         let mut starts: Vec<u64> = note.lines().filter_map(|it| it.parse().ok()).collect();
         starts.drain(..starts.len().saturating_sub(REMEMBERED_MAX));
         starts.push(now_s);
-        let record = Self(Arc::new(lock));
+        let record = Self(Arc::new(lock), data.to_owned());
         record.write(starts.iter().map(|it| it.to_string() + "\n").collect());
         coordinator.add_reporter(move |report| {
             let ages = starts[1..].iter().filter_map(|it| now_s.checked_sub(*it));
@@ -42,14 +40,9 @@ impl Starts {
     }
 
     fn write(&self, note: String) {
-        let (lock, (done, written)) = (Arc::clone(&self.0), mpsc::channel());
-        let thread = std::thread::Builder::new().spawn(move || done.send(lock.set_note(&note)));
-        let wait = |_| {
-            written
-                .recv_timeout(WRITTEN_WITHIN)
-                .map_err(std::io::Error::other)?
-        };
-        if let Err(error) = thread.and_then(wait) {
+        let lock = Arc::clone(&self.0);
+        let written = probe::one(&self.1, move |_| lock.set_note(&note));
+        if let Err(error) = written.unwrap_or_else(|| Err(TimedOut.into())) {
             tracing::warn!(%error, "cannot record this start or stop, so `ringfort doctor` may miscount crashes");
         }
     }

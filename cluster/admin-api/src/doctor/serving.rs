@@ -7,11 +7,10 @@ use crate::figures::{moment, span};
 use crate::finding::FindingCode::{ClockWrong, ProbeFailing, RequestsFailing, S3NotServed};
 use crate::health::{Diagnosis, Finding};
 use crate::message::{ClusterStatus, NodeState};
+use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_wire::message::S3Report;
 
 pub(super) const SET_THE_CLOCK: &str = "Set the wrong clock, and synchronise it with time servers.";
-/// S3 refuses a signature whose date is further off.
-const SKEW_MAX_MS: u64 = 15 * 60 * 1_000;
 
 fn ports(status: &ClusterStatus) -> impl Iterator<Item = (&str, &S3Report)> {
     running(status).filter_map(|it| Some((it.name.as_str(), it.report.s3.as_ref()?)))
@@ -85,7 +84,7 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
 #[must_use]
 pub fn with_own_clock(mut report: Diagnosis, now_ms: u64) -> Diagnosis {
     let is_known = report.findings.iter().any(|it| it.code == ClockWrong);
-    if is_known || report.at_ms == 0 || report.at_ms.abs_diff(now_ms) <= SKEW_MAX_MS {
+    if is_known || report.at_ms == 0 || report.at_ms.abs_diff(now_ms) <= CLIENT_SKEW_MAX_MS {
         return report;
     }
     let (there, here) = (moment(report.at_ms), moment(now_ms));

@@ -42,8 +42,7 @@ pub(crate) use test_signer::{
     Client, sign_chunk, sign_trailer, streaming_signer, verify as verify_for_test,
 };
 
-/// How far a request's time may be from ours, either way.
-const MAX_SKEW_S: i64 = 15 * 60;
+const MAX_SKEW_S: i64 = ringfort_ring::hlc::CLIENT_SKEW_MAX_MS.cast_signed() / 1_000;
 
 /// The only algorithm.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
