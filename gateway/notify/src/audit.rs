@@ -1,13 +1,13 @@
 //! Sends the audit log to a target, through a bounded queue in memory. A record is delivered at least once, or counted as lost.
 
-use crate::definition::StoredTarget;
+use crate::definition::{StoredTarget, to_config};
 use crate::{Notifier, TargetClient};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_admin_api::target::TargetDefinition;
 use ringfort_catalog::{DefinitionError, DefinitionKind as _};
 use ringfort_jobs::report;
-use ringfort_targets::Message;
+use ringfort_targets::{Message, TargetConfig};
 use ringfort_wire::task::boxed;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const REFUSALS_MAX: u8 = 10;
 #[derive(Default)]
 pub struct AuditTarget {
     pub name: String,
-    /// `None` for a stored target.
+    /// `None` for a stored target. As in MinIO, its token is the whole `Authorization` header.
     definition: Option<TargetDefinition>,
     queue: Mutex<Queue>,
 }
@@ -128,8 +128,14 @@ impl Notifier {
     async fn audit_client(&self, to: &AuditTarget) -> Result<Arc<TargetClient>, DefinitionError> {
         if let Some(definition) = &to.definition {
             let why = "set it to a URL without credentials, and AUTH_TOKEN to a header's value";
-            let client = self.connect(definition).map(Arc::new);
-            return client.map_err(|_| DefinitionError::Invalid(why.to_owned()));
+            let header = definition.token.as_deref().map(str::parse).transpose();
+            let (Ok(TargetConfig::Webhook(mut hook)), Ok(header)) = (to_config(definition), header)
+            else {
+                return Err(DefinitionError::Invalid(why.to_owned()));
+            };
+            hook.authorization = header;
+            let client = self.connect_with(definition, TargetConfig::Webhook(hook));
+            return client.map(Arc::new);
         }
         let connect = |_, target: StoredTarget| self.connect(&target.0);
         let (clients, stored) = (&self.clients, self.definitions());

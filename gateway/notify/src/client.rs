@@ -7,7 +7,7 @@ use ringfort_catalog::{DefinitionError, DefinitionKind as _};
 use ringfort_http_client::{HttpClient, PooledClient, Proxies};
 use ringfort_s3::event::Dialect;
 use ringfort_s3::notification::NotificationRule;
-use ringfort_targets::Target;
+use ringfort_targets::{Target, TargetConfig};
 use ringfort_wire::task::boxed;
 use std::fmt;
 use std::sync::Arc;
@@ -69,11 +69,15 @@ impl Notifier {
     }
 
     /// A client that shares nothing with the others.
-    pub(crate) fn connect(
+    pub(crate) fn connect(&self, to: &TargetDefinition) -> Result<TargetClient, DefinitionError> {
+        self.connect_with(to, to_config(to).map_err(DefinitionError::Invalid)?)
+    }
+
+    pub(crate) fn connect_with(
         &self,
         definition: &TargetDefinition,
+        config: TargetConfig,
     ) -> Result<TargetClient, DefinitionError> {
-        let config = to_config(definition).map_err(DefinitionError::Invalid)?;
         // Without a `Trust` of its own, the pool follows changes to the machine's authorities.
         let trust = definition.ca_pem.as_ref().map(|_| trust(definition));
         let trust = trust.transpose().map_err(DefinitionError::Invalid)?;

@@ -227,7 +227,7 @@ fn webhook(definition: &TargetDefinition, login: Option<Login>) -> Result<Webhoo
         .token
         .as_ref()
         .map(|token| match token.contains(' ') {
-            true => token.trim_end().to_owned(),
+            true => token.clone(),
             false => format!("Bearer {token}"),
         });
     let authorization = basic.or(bearer).map(HeaderValue::try_from).transpose();

@@ -17,8 +17,7 @@ impl Plan {
             if switch.unwrap_or(false) {
                 let definition = TargetDefinition {
                     url: variables.take(&name("ENDPOINT")).unwrap_or_default(),
-                    // MinIO adds no scheme here, and a token with a space gets none.
-                    token: variables.take(&name("AUTH_TOKEN")).map(|it| it + " "),
+                    token: variables.take(&name("AUTH_TOKEN")),
                     // MinIO's receivers check no signature.
                     signing_secret: Some(hex::encode(self.environment.random_id())),
                     ..TargetDefinition::default()
