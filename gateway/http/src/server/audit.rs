@@ -68,8 +68,6 @@ pub(super) struct RequestLog {
     pub(super) source: Option<String>,
     /// The ACL in the headers.
     pub(super) acl: Option<String>,
-    /// The key that signed the request.
-    pub(super) access_key_id: Option<String>,
     /// The key that a wrong or expired signature names. Unknown ids are left out: they may be misplaced secrets.
     pub(super) claimed_key_id: Option<String>,
     /// The error code of the answer; empty if there is none.
@@ -103,7 +101,6 @@ impl RequestLog {
 
     pub(super) fn record_key(&mut self, key: &Arc<AccessKey>, is_verified: bool) {
         if is_verified {
-            self.access_key_id = Some(key.id.clone());
             self.signer = Some(Arc::clone(key));
         } else {
             self.claimed_key_id = Some(key.id.clone());
@@ -144,7 +141,7 @@ impl RequestLog {
             method = self.method.as_str(),
             path = shortened(&self.path),
             operation = self.operation(),
-            access_key_id = self.access_key_id.as_deref().unwrap_or(""),
+            access_key_id = self.signer.as_ref().map_or("", |it| it.id.as_str()),
             status = status,
             code = code,
             received = received,
@@ -185,7 +182,7 @@ mod tests {
         RequestLog {
             method: Method::GET,
             path: "/b/\"k\n\u{1b}[2J".to_owned(),
-            access_key_id: Some("AKID".to_owned()),
+            claimed_key_id: Some("AKID".to_owned()),
             ..RequestLog::default()
         }
     }
@@ -203,7 +200,7 @@ mod tests {
         let line: serde_json::Value = serde_json::from_slice(&written.0.lock()).unwrap();
         assert_eq!(line["method"], "GET");
         assert_eq!(line["path"], "/b/\"k\n\u{1b}[2J");
-        assert_eq!(line["access_key_id"], "AKID");
+        assert_eq!(line["claimed_key_id"], "AKID");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Requests that web pages make through a browser: preflights are answered, and each answer says whether the page may read it.
 
+use super::audit::RequestLog;
 use crate::exchange::{Response, empty};
 use crate::state::Gateway;
 use http::header::HOST;
@@ -82,6 +83,7 @@ pub(super) fn named_bucket(
 
 /// A request whose answer may reach a web page or a cache.
 pub(super) struct CorsContext {
+    /// What a cross-origin request names, even if it is refused before routing.
     bucket: Option<BucketName>,
     /// `None`: it is not a cross-origin request.
     asked: Option<CorsRequest>,
@@ -95,24 +97,18 @@ impl CorsContext {
         if parts.method == Method::OPTIONS || asked.is_none() && !may_be_kept {
             return None;
         }
-        let bucket = named_bucket(parts, gateway).ok().flatten();
-        let has_rules = bucket.is_some() || !gateway.config().cors_origins.is_empty();
-        has_rules.then_some(Self { bucket, asked })
+        let named = |_| named_bucket(parts, gateway).ok()?;
+        let bucket = asked.as_ref().and_then(named);
+        Some(Self { bucket, asked })
     }
 
     /// Adds the headers that the bucket's CORS rules call for, or else the gateway's; to errors too.
-    ///
-    /// `is_routed`: the request went to a bucket. The path of a health probe only looks like one.
-    pub(super) async fn add_cors_headers(
-        self,
-        gateway: &Gateway,
-        is_routed: bool,
-        answer: &mut Response,
-    ) {
+    pub(super) async fn finish(self, gateway: &Gateway, log: &RequestLog, answer: &mut Response) {
         let catalog = gateway.catalog();
-        let found = match (&self.bucket, &self.asked, answer.status().as_u16()) {
+        let name = self.bucket.as_ref().or(log.bucket.as_ref());
+        let found = match (name, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
-            (Some(name), None, ..400) if is_routed => match catalog.remembered_behind(name) {
+            (Some(name), None, ..400) => match catalog.remembered_behind(name) {
                 // A change to the bucket has just dropped it. Without `Vary`, a cache would give this answer to web pages too.
                 None => bucket_with_rules(gateway, name, false).await,
                 cached => Ok(cached),
@@ -126,7 +122,7 @@ impl CorsContext {
             Ok(bucket) => bucket,
             Err(CatalogError::Busy) => return,
             Err(error) => {
-                let bucket = self.bucket.as_ref().map(BucketName::as_str);
+                let bucket = name.map(BucketName::as_str);
                 tracing::warn!(bucket, %error, "cannot read the CORS rules; answering without CORS headers");
                 return;
             }

@@ -158,9 +158,7 @@ async fn respond(
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
     if let Some(page) = page {
-        let is_routed = audit.bucket.is_some();
-        page.add_cors_headers(&gateway, is_routed, &mut answer)
-            .await;
+        page.finish(&gateway, &audit, &mut answer).await;
     }
     let operation = audit.operation();
     let status = answer.status().as_u16();

@@ -126,7 +126,11 @@ impl RequestLog {
             bucket: self.bucket.as_ref().map_or("", |it| it.as_str()).to_owned(),
             key: self.key.as_ref().map_or("", |it| it.as_str()).to_owned(),
             caller: caller.unwrap_or_else(|| "anonymous".to_owned()),
-            access_key_id: self.access_key_id.clone().unwrap_or_default(),
+            access_key_id: self
+                .signer
+                .as_ref()
+                .map(|it| it.id.clone())
+                .unwrap_or_default(),
             client: self.peer.client(self.origin.address).into_owned(),
             status,
             code: self.code.to_owned(),
