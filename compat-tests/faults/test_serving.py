@@ -4,6 +4,7 @@ import os
 import selectors
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -156,9 +157,10 @@ def test_a_removed_node_that_starts_again_is_a_problem(pair: Cluster) -> None:
     await_served(pair)
 
 
-def test_strangers_who_never_finish_their_forms_leave_room_for_clients(store: Store) -> None:
+@pytest.mark.parametrize("seconds", [0, pytest.param(25, marks=pytest.mark.long)])
+def test_strangers_who_never_finish_their_forms_leave_room_for_clients(store: Store, seconds: int) -> None:
     host, port = store.start().endpoint.split(":")
-    head = b"POST / HTTP/1.1\r\nHost: s3\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 99\r\n\r\nAction="
+    head = b"POST / HTTP/1.1\r\nHost: s3\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 9999\r\n\r\nAction="
     with ExitStack() as stack, selectors.DefaultSelector() as answers:
         for _ in range(520):
             stranger = stack.enter_context(socket.create_connection((host, int(port))))
@@ -167,3 +169,13 @@ def test_strangers_who_never_finish_their_forms_leave_room_for_clients(store: St
         (first, _), *_ = wait_until(lambda: answers.select(0), "a refusal", 30)
         assert first.data.recv(12) == b"HTTP/1.1 503"
         store.s3().create_bucket(Bucket="served")
+        # The fault lasts longer than failures need to become a finding. The forms trickle in just fast enough.
+        for _ in range(seconds):
+            with socket.create_connection((host, int(port))) as another:
+                another.sendall(head)
+                assert another.recv(12) == b"HTTP/1.1 503"
+            for key in answers.get_map().values():
+                with suppress(OSError):
+                    key.data.send(b"x" * 300)
+            time.sleep(1)
+        assert "requests-failing" not in problems(store)

@@ -72,6 +72,8 @@ pub struct Timings {
 pub enum Obstacle {
     #[error("a rate limit was reached")]
     RateLimit,
+    #[error("too many requests wait")]
+    Busy,
     #[error("concurrent writes kept winning")]
     Contention,
     #[error("{}", crate::error::DISKS_FULL)]

@@ -153,18 +153,20 @@ impl From<OperationError> for Interrupted {
 
 /// What the client is told. The details go to the request's trace.
 pub fn refusal(failure: &OperationError) -> S3Error {
-    if let Some(why) = failure.to_log()
-        && let Some(timeline) = Timeline::current()
-    {
-        timeline.0.lock().cause = Some(why);
-    }
-    match failure {
+    let error = match failure {
         OperationError::Refused(error) => error.clone(),
         OperationError::BucketChanged => S3Error::kept_changing(),
         OperationError::Write(error) => write_refusal(error),
         OperationError::Read(error) => read_refusal(error),
         OperationError::Catalog(error) => catalog_refusal(error),
+    };
+    if let Some(timeline) = Timeline::current() {
+        let mut timings = timeline.0.lock();
+        let busy = (error.code == ErrorCode::SlowDown).then_some(Obstacle::Busy);
+        timings.obstacle = timings.obstacle.or(busy);
+        timings.cause = failure.to_log().or(timings.cause.take());
     }
+    error
 }
 
 /// Tells the client the cause, but none of the nodes' own words, which name addresses and paths.
@@ -217,10 +219,7 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
             ErrorCode::ServiceUnavailable,
             format!("A key is not available: {error}."),
         ),
-        CatalogError::Busy => {
-            Obstacle::Contention.record();
-            S3Error::slow_down("too many changes or key lookups at once")
-        }
+        CatalogError::Busy => S3Error::slow_down("too many changes or key lookups at once"),
         CatalogError::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         CatalogError::BucketNotEmpty => ErrorCode::BucketNotEmpty.into(),
         CatalogError::InvalidState(why) => {

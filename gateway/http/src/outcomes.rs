@@ -1,9 +1,8 @@
 //! Whether requests keep failing through the store's fault. No IO.
 
 use parking_lot::Mutex;
-use ringfort_s3::error::ErrorCode;
 use ringfort_wire::message::{Failures, S3Report};
-use ringfort_wire::timeline::Obstacle;
+use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,7 +20,6 @@ pub(crate) struct Outcome<'a> {
     pub(crate) is_write: bool,
     pub(crate) is_signed: bool,
     pub(crate) status: u16,
-    pub(crate) code: &'static str,
     pub(crate) cause: &'a str,
     /// How long the store kept the client waiting.
     pub(crate) held: Duration,
@@ -46,17 +44,13 @@ impl Outcomes {
         } else {
             &self.reads
         };
-        // A client can bring `SlowDown` and conflicts on itself, and a stranger may find a request that trips a bug.
-        let is_excused = || match it.obstacle {
-            Some(Obstacle::RateLimit | Obstacle::Contention) => true,
-            Some(Obstacle::DisksFull) => false,
-            _ => [ErrorCode::SlowDown.as_str(), "XMinioServerNotInitialized"].contains(&it.code),
-        };
+        // A client can bring these obstacles on itself, and a stranger may find a request that trips a bug.
+        let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
             // No request waits to count its success.
             ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
             500 if it.is_signed => series.lock().fail(it.cause, it.held),
-            503 if !is_excused() => series.lock().fail(it.cause, it.held),
+            503 if !is_excused => series.lock().fail(it.cause, it.held),
             _ => {}
         }
     }
@@ -134,7 +128,6 @@ mod tests {
         is_write: true,
         is_signed: false,
         status: 200,
-        code: "",
         cause: "",
         held: Duration::ZERO,
         obstacle: None,
@@ -152,32 +145,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_the_stores_own_failures_count() {
-        for (status, is_signed, code, obstacle, counts) in [
-            (403, true, "AccessDenied", None, false),
-            (501, true, "NotImplemented", None, false),
-            (503, true, "SlowDown", None, false),
-            (
-                503,
-                true,
-                "ServiceUnavailable",
-                Some(Obstacle::Contention),
-                false,
-            ),
-            (503, true, "", Some(Obstacle::RateLimit), false),
-            (500, false, "InternalError", None, false),
-            (500, true, "InternalError", None, true),
-            (503, false, "ServiceUnavailable", None, true),
-            (503, true, "SlowDown", Some(Obstacle::DisksFull), true),
+        for (status, is_signed, obstacle, counts) in [
+            (403, true, None, false),
+            (501, true, None, false),
+            (503, true, Some(Busy), false),
+            (503, true, Some(Contention), false),
+            (503, true, Some(RateLimit), false),
+            (500, false, None, false),
+            (500, true, None, true),
+            (503, false, None, true),
+            (503, true, Some(Obstacle::DisksFull), true),
         ] {
             let request = Outcome {
                 status,
                 is_signed,
-                code,
                 obstacle,
                 ..OK
             };
             let fails = fails_after(&Outcomes::default(), 20, &[request, OK]).await;
-            assert_eq!(fails, counts, "{status} {code}");
+            assert_eq!(fails, counts, "{status} {obstacle:?}");
         }
     }
 

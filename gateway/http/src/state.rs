@@ -5,7 +5,7 @@ use crate::exchange::TaskRegistry;
 use crate::outcomes::Outcomes;
 use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
-use ringfort_catalog::Catalog;
+use ringfort_catalog::{Catalog, failure::refusal};
 use ringfort_coordinator::Coordinator;
 use ringfort_minio::admin::MinioAdmin;
 use ringfort_notify::Notifier;
@@ -18,7 +18,7 @@ use ringfort_s3::sigv4::Verifier;
 use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 const ARCHIVES_MAX: usize = 4;
 
@@ -150,15 +150,10 @@ impl Gateway {
         &self.coordinator
     }
 
-    /// Reads a body that comes before its signature can be checked. Strangers who send theirs slowly must leave room for others.
-    pub(crate) async fn read_unverified<T>(
-        &self,
-        read: impl Future<Output = Result<T, S3Error>>,
-    ) -> Result<T, S3Error> {
-        let Ok(_permit) = self.unverified_bodies.try_acquire() else {
-            return Err(S3Error::slow_down("this gateway is reading too many forms"));
-        };
-        read.await
+    /// Hold this to read a body before its signature can be checked. Strangers who send theirs slowly must leave room for others.
+    pub(crate) fn admit_unverified(&self) -> Result<SemaphorePermit<'_>, S3Error> {
+        let busy = |_| refusal(&S3Error::slow_down("this gateway reads too many forms").into());
+        self.unverified_bodies.try_acquire().map_err(busy)
     }
 
     /// Long-running requests.

@@ -49,7 +49,9 @@ pub(super) async fn post_object(
         ));
     }
     let length = body_length(&parts.headers, false);
-    let read = gateway.read_unverified(incoming.form(&boundary)).await;
+    let place = gateway.admit_unverified()?;
+    let read = incoming.form(&boundary).await;
+    drop(place);
     // minio-go sends its fan-out without a length, and should learn the real reason.
     if let Ok((form, _)) = &read {
         check_form(form)?;

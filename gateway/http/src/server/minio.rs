@@ -90,9 +90,9 @@ async fn run(
     if !parts.headers.contains_key(AUTHORIZATION) {
         return Err(S3Error::new(ErrorCode::AccessDenied).into());
     }
-    let body = gateway
-        .read_unverified(incoming.whole(BODY_BYTES_MAX))
-        .await?;
+    let place = gateway.admit_unverified()?;
+    let body = incoming.whole(BODY_BYTES_MAX).await?;
+    drop(place);
     let auth = sigv4::parse_for(Service::MinioAdmin, &parts, Sha256::digest(&body).into())?;
     // Version 2 would sign neither the query nor the body.
     if !matches!(auth, sigv4::AuthRequest::Header(_)) {

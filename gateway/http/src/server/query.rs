@@ -73,9 +73,9 @@ async fn run(
     incoming: RequestBody,
     audit: &mut RequestLog,
 ) -> Result<(&'static str, Reply), QueryError> {
-    let body = gateway
-        .read_unverified(incoming.whole(FORM_BYTES_MAX))
-        .await?;
+    let place = gateway.admit_unverified()?;
+    let body = incoming.whole(FORM_BYTES_MAX).await?;
+    drop(place);
     let key = match parts.headers.contains_key(AUTHORIZATION) {
         false => None,
         true => {

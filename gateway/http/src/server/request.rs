@@ -31,6 +31,7 @@ use ringfort_s3::operation::Operation;
 use ringfort_s3::origin::{Origin, Peer, is_forwarded};
 use ringfort_s3::sigv4::{self, AuthRequest, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
+use ringfort_wire::timeline::Obstacle;
 use ringfort_wire::unstoppable::Unstoppable;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -141,6 +142,7 @@ async fn respond(
             }
             Err(_) => {
                 drop(incoming);
+                audit.timeline.0.lock().obstacle = Some(Obstacle::Busy);
                 Err(S3Error::slow_down("this gateway has too many requests"))
             }
         }

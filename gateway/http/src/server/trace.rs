@@ -62,7 +62,6 @@ impl RequestLog {
             is_write: !self.method.is_safe(),
             is_signed: self.signer.is_some(),
             status: if is_cut { 500 } else { self.status },
-            code: self.code,
             obstacle,
             held: self.took().saturating_sub(own),
             cause: cause.as_deref().unwrap_or(self.code),

@@ -116,7 +116,7 @@ impl WebsiteContext<'_> {
             }
             kept = Some(bucket);
         }
-        Err(S3Error::kept_changing())
+        Err(refusal(&S3Error::kept_changing().into()))
     }
 
     /// Answers the visit from an object; `None` if the visit does not lead to one.

@@ -13,7 +13,7 @@ use argon2::{Argon2, Params, Version};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2;
 use ringfort_s3::error::S3Error;
-use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::{blocking::spawn_blocking, timeline::Obstacle};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -55,7 +55,7 @@ impl KeyDerivations {
     /// A place in the queue. A call keeps it to its end, so that it is never turned away after it has changed something.
     pub(super) fn enter(&self) -> AdminResult<OwnedSemaphorePermit> {
         let place = Arc::clone(&self.places).try_acquire_owned();
-        place.map_err(|_| S3Error::slow_down("too many admin calls are waiting").into())
+        place.map_err(|_| S3Error::slow_down(&Obstacle::Busy.record()).into())
     }
 
     /// Runs [`encrypt`] or [`decrypt`] when it is its turn.

@@ -6,7 +6,7 @@ use ringfort_access::authorization::minio_users::BucketFilter;
 use ringfort_catalog::Bucket;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
-use ringfort_wire::task::boxed;
+use ringfort_wire::{task::boxed, timeline::Obstacle};
 use serde_json::{Map, json};
 use std::sync::Arc;
 
@@ -74,6 +74,7 @@ async fn count(call: &Call, buckets: &[Arc<Bucket>]) -> AdminResult<Vec<(u64, u6
     let usage = call.catalog.coordinator().usage(&references).await;
     let figures = usage.iter().map(|it| it.map(|it| (it.objects, it.bytes)));
     figures.collect::<Option<_>>().ok_or_else(|| {
+        Obstacle::Busy.record();
         let why = "Some buckets have not been counted yet: try again";
         AdminError::new(503, "XMinioServerNotInitialized", why)
     })
