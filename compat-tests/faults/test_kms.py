@@ -103,8 +103,9 @@ def test_a_wrong_key_file_loses_nothing_and_given_secrets_stay_off_the_disk(make
     file.write_text(f"{master}\napp:{wrong}")
     store.wait_ready()
     read(s3, ("s3", "plain"))
-    with pytest.raises(ClientError, match="does not contain the KMS key app"):
+    with pytest.raises(ClientError, match="An encryption key is missing"):
         read(s3, ("kms",))
+    wait_until(lambda: "does not contain the KMS key app" in store.process.log_path.read_text(), "the details in the log", 60)
     file.write_text(f"{master}\napp:{app}")
     read(s3)
     store.process.kill()

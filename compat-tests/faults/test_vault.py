@@ -65,8 +65,15 @@ def wait_for_progress(writers):
     wait_until(lambda: all(w.failure or len(w.written) >= goal for w, goal in goals.items()), "ten more writes of each client", 60)
 
 
-def wait_for_refusals(writers, reason):
-    wait_until(lambda: all(any(reason in it for it in w.refusals) for w in writers), f"refusals that say {reason!r}", 60)
+def wait_for_refusals(writers):
+    wait_until(lambda: all(w.refusals for w in writers), "refusals", 60)
+    assert {it for w in writers for it in w.refusals} == {"The key store is not available. Please try again."}
+
+
+def wait_for_cause(cluster: Cluster, pattern: str) -> None:
+    """Only operators see the details."""
+    argv = [cluster.binary, "trace", "--recent", "--status", "503", "--data", cluster.folder / "n1"]
+    wait_until(lambda: re.search(pattern, subprocess.check_output(argv, text=True)), f"a trace that says {pattern!r}", 60, 1)
 
 
 def readiness(address):
@@ -148,12 +155,13 @@ def test_rotations_fail_no_request_and_a_rewrap_frees_the_old_versions(cluster, 
 def test_an_outage_stops_only_encrypted_objects_and_new_gateways(cluster, vault, writers):
     vault.process.send(signal.SIGSTOP)
     try:
-        wait_for_refusals(writers[1:], "Vault does not answer")
+        wait_for_refusals(writers[1:])
+        wait_for_cause(cluster, "Vault does not answer")
         cluster.gateways[1].kill()
         cluster.gateways[1].start()
         waiting = "503 waiting for the master key: Vault does not answer"
-        addresses = (cluster.endpoints[1], cluster.gateway_admin[1])
-        wait_until(lambda: all(readiness(it).startswith(waiting) for it in addresses), "a gateway that says what it waits for", 60)
+        wait_until(lambda: readiness(cluster.gateway_admin[1]).startswith(waiting), "a gateway that says what it waits for", 60)
+        assert readiness(cluster.endpoints[1]) == "503 no master key\n"
         assert readiness(cluster.endpoints[0]).startswith("200")
         wait_for_progress(writers[:1])
     finally:
@@ -162,7 +170,7 @@ def test_an_outage_stops_only_encrypted_objects_and_new_gateways(cluster, vault,
     wait_for_progress(writers)
 
 
-def test_a_token_is_renewed_and_an_expired_one_is_replaced_without_a_restart(vault, writers):
+def test_a_token_is_renewed_and_an_expired_one_is_replaced_without_a_restart(cluster, vault, writers):
     token = vault.issue_token(period="15s")
 
     def has_outlived_its_period():
@@ -172,7 +180,8 @@ def test_a_token_is_renewed_and_an_expired_one_is_replaced_without_a_restart(vau
     wait_until(has_outlived_its_period, "renewals", 60, 0.5)
     assert not any(writer.refusals for writer in writers)
     vault.issue_token(ttl="2s", renewable=False)
-    wait_for_refusals(writers[1:], "Vault refuses the token")
+    wait_for_refusals(writers[1:])
+    wait_for_cause(cluster, "Vault refuses the token")
     wait_for_progress(writers[:1])
     vault.issue_token(period="1h")
     wait_for_progress(writers)
@@ -188,8 +197,9 @@ def test_a_key_is_neither_created_by_a_client_nor_mistaken_for_its_namesake(clus
     original, namesake = (vault.call(f"transit/backup/{name}", "GET")["data"]["backup"] for name in ("other", "namesake"))
     vault.call("transit/restore/other", backup=namesake, force=True)
     uncached = s3_client(cluster.endpoints[1], cluster.keys)
-    with pytest.raises(ClientError, match="Vault cannot decrypt the KMS key other"):
+    with pytest.raises(ClientError, match="An encryption key is missing"):
         uncached.get_object(**place)
+    wait_for_cause(cluster, "Vault cannot decrypt the KMS key other")
     assert error_of(uncached.put_object, **put)[0] == 503
     vault.call("transit/restore/other", backup=original, force=True)
     assert uncached.get_object(**place)["Body"].read() == b"kept"
@@ -227,8 +237,9 @@ def test_lost_keys_come_back_beside_their_successors(cluster, vault):
     vault.call(f"transit/restore/{backups[1][0]}", backup=backups[1][1])
     vault.call("transit/keys/lost")
     uncached = s3_client(cluster.endpoints[1], cluster.keys, retries={"total_max_attempts": 1})
-    with pytest.raises(ClientError, match=r"never with force.* restore it as _restored-1\.lost"):
+    with pytest.raises(ClientError, match="An encryption key is missing"):
         uncached.get_object(Bucket=bucket, Key="0")
+    wait_for_cause(cluster, r"never with force.* restore it as _restored-1\.lost")
     vault.call("transit/restore/_restored-1.lost", backup=backups[0][1])
     for number in range(3):
         assert uncached.get_object(Bucket=bucket, Key=str(number))["Body"].read() == body(number)

@@ -4,6 +4,7 @@
 use crate::CatalogError;
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::Interrupted;
+use ringfort_kms::KmsError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_wire::timeline::{Obstacle, Timeline};
 
@@ -171,10 +172,14 @@ pub fn refusal(failure: &OperationError) -> S3Error {
 
 /// Tells the client the cause, but none of the nodes' own words, which name addresses and paths.
 fn unavailable(effect: &str) -> S3Error {
-    let message = match Timeline::current().and_then(|it| it.0.lock().obstacle) {
-        Some(cause) => format!("The request failed because {cause}.{effect} Please try again."),
-        None => format!("Not enough replicas answer.{effect} Please try again."),
-    };
+    match Timeline::current().and_then(|it| it.0.lock().obstacle) {
+        Some(cause) => outage(&format!("The request failed because {cause}.{effect}")),
+        None => outage(&format!("Not enough replicas answer.{effect}")),
+    }
+}
+
+fn outage(cause: &str) -> S3Error {
+    let message = format!("{cause} Please try again.");
     S3Error::with_message(ErrorCode::ServiceUnavailable, message)
 }
 
@@ -199,10 +204,9 @@ fn write_refusal(error: &WriteError) -> S3Error {
 fn read_refusal(error: &ReadError) -> S3Error {
     match error {
         ReadError::NotEnoughReplicas(_) => unavailable(""),
-        ReadError::TierUnavailable(_) => S3Error::with_message(
-            ErrorCode::ServiceUnavailable,
-            "The store that holds this object's storage class does not answer. Please try again.",
-        ),
+        ReadError::TierUnavailable(_) => {
+            outage("The store that holds this object's storage class does not answer.")
+        }
         ReadError::BucketChanged => S3Error::kept_changing(),
         ReadError::Corrupt(_) => S3Error::with_message(
             ErrorCode::InternalError,
@@ -214,11 +218,10 @@ fn read_refusal(error: &ReadError) -> S3Error {
 fn catalog_refusal(error: &CatalogError) -> S3Error {
     match error {
         CatalogError::Read(error) => read_refusal(error),
-        CatalogError::Write(error) => write_refusal(error),
-        CatalogError::Kms(error) => S3Error::with_message(
-            ErrorCode::ServiceUnavailable,
-            format!("A key is not available: {error}."),
-        ),
+        CatalogError::Write(it) | CatalogError::Kms(KmsError::Write(it)) => write_refusal(it),
+        CatalogError::Kms(KmsError::Cluster(_)) => unavailable(""),
+        CatalogError::Kms(KmsError::Unavailable(_)) => outage("The key store is not available."),
+        CatalogError::Kms(_) => outage("An encryption key is missing or damaged."),
         CatalogError::Busy => S3Error::slow_down("too many changes or key lookups at once"),
         CatalogError::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         CatalogError::BucketNotEmpty => ErrorCode::BucketNotEmpty.into(),
@@ -239,7 +242,6 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_kms::KmsError;
 
     #[test]
     fn a_job_skips_only_what_waiting_cannot_help() {
@@ -291,6 +293,32 @@ mod tests {
             String::new(),
         )));
         assert_eq!(unknown.status(), 503);
+    }
+
+    #[test]
+    fn what_the_key_store_said_goes_only_to_the_trace() {
+        let said = || "https://10.0.0.7/v1/transit".to_owned();
+        for (error, cause) in [
+            (KmsError::Unavailable(said()), "key store"),
+            (KmsError::KeyMissing(said()), "key is missing"),
+            (KmsError::Cluster(said()), "replicas"),
+            (
+                KmsError::Write(WriteError::OutcomeUnknown(said())),
+                "replicas",
+            ),
+        ] {
+            let (timeline, failure) = (
+                Timeline::default(),
+                OperationError::from(CatalogError::Kms(error)),
+            );
+            let told = timeline.clone().enter(|| refusal(&failure));
+            assert_eq!(told.status(), 503);
+            assert!(
+                told.message.contains(cause) && !told.message.contains(&said()),
+                "{told:?}"
+            );
+            assert!(timeline.0.lock().cause.take().unwrap().contains(&said()));
+        }
     }
 
     #[test]

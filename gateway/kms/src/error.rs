@@ -1,4 +1,4 @@
-//! Why a key cannot be used. No message contains a secret, so clients may see them.
+//! Why a key cannot be used. No message contains a secret, but those that quote Vault or name paths are only for operators.
 
 use crate::name::KeyName;
 use ringfort_coordinator::WriteError;

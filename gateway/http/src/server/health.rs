@@ -55,8 +55,11 @@ fn minio_health(
 
 /// Whether this gateway should get traffic, and if not, why.
 pub(super) fn ready(gateway: &Gateway) -> (StatusCode, ResponseBody) {
+    // The key store's own words are only for the admin port.
+    let lacks_key = gateway.catalog().kms().master_key_error().is_some();
     match gateway.takes_traffic() {
         (true, reason) => (StatusCode::OK, text(&reason)),
+        (false, _) if lacks_key => (StatusCode::SERVICE_UNAVAILABLE, text("no master key")),
         (false, reason) => (StatusCode::SERVICE_UNAVAILABLE, text(&reason)),
     }
 }
