@@ -36,13 +36,13 @@ impl Tracer {
     }
 
     /// Offers a request to the watches. Never waits for a reader.
-    pub fn record(&self, mut request: TracedRequest, added: &TraceTotals, kept: Option<Severity>) {
+    pub fn record(&self, request: &mut TracedRequest, seen: &TraceTotals, kept: Option<Severity>) {
         let mut unsent = self.unsent.lock();
         request.gateway.clone_from(&unsent.gateway);
         for (query, page) in &mut unsent.pages {
-            page.add(query, &request, added);
+            page.add(query, request, seen);
         }
-        unsent.kept.extend(kept.zip(Some(request)));
+        unsent.kept.extend(kept.map(|it| (it, request.clone())));
     }
 }
 
@@ -57,25 +57,32 @@ impl Coordinator {
         let (tracer, pulse) = (self.tracer(), Pulse::new(self.environment().now_ms()));
         // Each watch's page goes to one board, so that no reader gets it twice. `None` is this process's own.
         let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
+        let blank = |it: &(TraceQuery, TracePage)| (it.0.clone(), TracePage::default());
         loop {
             self.publish_latencies(tracer.round.fetch_add(1, Relaxed));
             tracer.counts.iter().for_each(|it| it.store(0, Relaxed));
             if tracer.unsent.lock().gateway.is_empty() {
                 tracer.unsent.lock().gateway = self.process_name().unwrap_or_default();
             }
-            let report = self.take_report();
-            let report_for = |board| {
-                let mut part = report.clone();
-                part.pages
-                    .retain(|it| routes.contains(&(it.0.clone(), board)));
-                part
+            let (mut pages, report) = {
+                let mut unsent = tracer.unsent.lock();
+                let (pages, kept) = (take(&mut unsent.pages), take(&mut unsent.kept));
+                let report = unsent.clone();
+                unsent.pages.extend(pages.iter().map(blank));
+                (pages, ReportTraceRequest { kept, ..report })
+            };
+            let sent = Vec::from_iter(pages.iter().map(|it| (it.0.clone(), it.1.matched())));
+            let is_for = |query: &TraceQuery, board| routes.contains(&(query.clone(), board));
+            let mut report_for = |board| ReportTraceRequest {
+                pages: pages.extract_if(.., |it| is_for(&it.0, board)).collect(),
+                ..report.clone()
             };
             let own = tracer.board.lock().report(report_for(None), Instant::now());
             let mut wanted = Vec::from_iter(own.into_iter().map(|query| (query, None)));
-            let mut lost = Vec::new();
+            let mut lost: Vec<&(TraceQuery, u64)> = Vec::new();
             for (node, reply) in self.ask_boards(|node| report_for(Some(node))).await {
                 if reply.is_none() {
-                    lost.extend(report_for(Some(node)).pages);
+                    lost.extend(sent.iter().filter(|it| is_for(&it.0, Some(node))));
                 }
                 for query in reply.unwrap_or_default() {
                     if !wanted.iter().any(|it| it.0 == query) {
@@ -91,7 +98,7 @@ impl Coordinator {
                     let begun = earlier.iter_mut().find(|it| it.0 == *query);
                     let mut page = begun.map(|it| take(&mut it.1)).unwrap_or_default();
                     let lost = lost.iter().find(|it| it.0 == *query);
-                    page.dropped += lost.map_or(0, |it| it.1.matched());
+                    page.dropped += lost.map_or(0, |it| it.1);
                     page.gateways.insert(report.gateway.clone());
                     pages.push((query.clone(), page));
                 }
@@ -106,16 +113,6 @@ impl Coordinator {
         match self.process_report().nodes.first() {
             Some(node) => Some(self.layout()?.node(*node)?.1.name.clone()),
             None => Some(self.inner.gateway.get()?.1.clone()),
-        }
-    }
-
-    fn take_report(&self) -> ReportTraceRequest {
-        let mut unsent = self.tracer().unsent.lock();
-        let pages = unsent.pages.iter_mut();
-        ReportTraceRequest {
-            pages: pages.map(|it| (it.0.clone(), take(&mut it.1))).collect(),
-            gateway: unsent.gateway.clone(),
-            kept: take(&mut unsent.kept),
         }
     }
 
@@ -146,7 +143,7 @@ impl Coordinator {
 
     async fn ask_boards<C: Call>(
         &self,
-        request: impl Fn(NodeId) -> C,
+        mut request: impl FnMut(NodeId) -> C,
     ) -> Vec<(NodeId, Option<C::Reply>)> {
         let layout = self.layout().filter(|layout| layout.level >= Level(5));
         let mut calls = Vec::new();

@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use ringfort_ring::id::DiskId;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -139,13 +140,13 @@ impl Timings {
     }
 
     /// Divides a request's time, in microseconds. What neither a wait nor a call explains is the gateway's own.
-    pub fn divide(&mut self, took: Duration) -> BTreeMap<String, u64> {
+    pub fn divide(&mut self, took: Duration) -> BTreeMap<Cow<'static, str>, u64> {
         let waits = self.advance().waited.into_iter();
         let (mut rest, mut parts) = (micros(took), BTreeMap::new());
         for (time, name) in waits.chain([self.called, took]).zip(NAMES) {
             let part = micros(time).min(rest);
             rest -= part;
-            parts.extend((part > 0).then(|| (name.to_owned(), part)));
+            parts.extend((part > 0).then(|| (name.into(), part)));
         }
         parts
     }

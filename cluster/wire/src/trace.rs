@@ -17,19 +17,17 @@ const KEPT_MAX: usize = 2_000;
 impl TraceQuery {
     fn matches(&self, request: &TracedRequest) -> bool {
         let TracedRequest { caller, client, .. } = request;
-        let account = caller.split('/').next().unwrap_or_default();
-        let callers = [account, caller, client, &request.access_key_id];
-        let status = || request.status.to_string();
+        let account = || caller.split('/').next().unwrap_or_default();
+        let callers = || [account(), caller, client, &request.access_key_id];
+        let has_status = |start: &str| request.status.to_string().starts_with(start);
         let is = |wanted: &Option<String>, test: &dyn Fn(&str) -> bool| {
             wanted.as_deref().is_none_or(test)
         };
         is(&self.id, &|id| id.eq_ignore_ascii_case(&request.id))
             && is(&self.bucket, &|bucket| bucket == request.bucket)
             && is(&self.key, &|key| request.key.starts_with(key))
-            && is(&self.caller, &|caller| callers.contains(&caller))
-            && is(&self.status, &|it| {
-                status().starts_with(it.trim_end_matches('x'))
-            })
+            && is(&self.caller, &|caller| callers().contains(&caller))
+            && is(&self.status, &|it| has_status(it.trim_end_matches('x')))
             && request.totals.took_us() / 1_000 >= self.slower_than_ms.unwrap_or(0)
     }
 }
@@ -55,19 +53,24 @@ impl TraceTotals {
         let took = self.took_us().max(1);
         let mut parts = Vec::from_iter(self.spent_us.iter().filter(|it| *it.1 > took / 20));
         parts.sort_by_key(|it| Reverse(it.1));
-        let share = |(name, time): (&String, &u64)| format!("{name} {}%", time * 100 / took);
+        let share = |(name, time): (_, &u64)| format!("{name} {}%", time * 100 / took);
         Vec::from_iter(parts.into_iter().map(share)).join(", ")
     }
 }
 
 impl TracePage {
-    /// Adds a request if it matches. Sums grow only by `added`, because a long request comes several times.
-    pub fn add(&mut self, query: &TraceQuery, request: &TracedRequest, added: &TraceTotals) {
+    /// Adds a request if it matches. A long request comes several times, so sums leave out what they have `seen` of it.
+    pub fn add(&mut self, query: &TraceQuery, request: &TracedRequest, seen: &TraceTotals) {
+        let mut rest = (*seen != TraceTotals::default()).then(|| request.totals.clone());
+        if let Some(rest) = &mut rest {
+            rest.combine(seen, u64::saturating_sub);
+        }
+        let added = rest.as_ref().unwrap_or(&request.totals);
         match query.by.as_deref() {
             _ if !query.matches(request) => {}
             Some("bucket") => self.add_sum(request.bucket.clone(), added),
             Some("caller") => self.add_sum(request.caller.clone(), added),
-            Some(_) => self.add_sum(format!("{}/{}", request.bucket, request.key), added),
+            Some(_) => self.add_sum([&*request.bucket, &request.key].join("/"), added),
             None if self.requests.len() < PAGE_MAX => self.requests.push(request.clone()),
             None => self.dropped += 1,
         }
@@ -137,7 +140,7 @@ impl TraceBoard {
         let mut page = TracePage::default();
         if query.watch.is_none() {
             for request in self.kept.iter().flatten() {
-                page.add(query, request, &request.totals);
+                page.add(query, request, &TraceTotals::default());
             }
         } else if let Some(watch) = self.watches.iter_mut().find(|it| it.0 == *query) {
             (page, watch.2) = (std::mem::take(&mut watch.1), now);
@@ -181,13 +184,31 @@ mod tests {
             let mut page = TracePage::default();
             for key in 0..3_000_usize {
                 let request = request(if key.is_multiple_of(10) { 9_999 } else { key }, 200);
-                page.add(&query, &request, &request.totals);
+                page.add(&query, &request, &TraceTotals::default());
             }
             page.merge(page.clone());
             assert_eq!(page.matched(), 6_000);
             assert!(page.requests.len() + page.sums.len() <= PAGE_MAX);
             assert!(query.by.is_none() || page.sums["/9999"].requests == 600);
         }
+    }
+
+    #[test]
+    fn a_long_request_is_summed_once() {
+        let query = TraceQuery {
+            by: Some("key".to_owned()),
+            ..TraceQuery::default()
+        };
+        let (mut page, mut running, mut ended) =
+            (TracePage::default(), request(1, 0), request(1, 200));
+        (
+            running.totals.requests,
+            running.totals.bytes,
+            ended.totals.bytes,
+        ) = (0, 3, 5);
+        page.add(&query, &running, &TraceTotals::default());
+        page.add(&query, &ended, &running.totals);
+        assert_eq!(page.sums["/1"], ended.totals);
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use crate::folder::probe;
 use ringfort_control::file::{self, FolderLock};
 use ringfort_coordinator::Coordinator;
-use std::io::ErrorKind::TimedOut;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -42,7 +41,7 @@ impl Starts {
     fn write(&self, note: String) {
         let lock = Arc::clone(&self.0);
         let written = probe::one(&self.1, move |_| lock.set_note(&note));
-        if let Err(error) = written.unwrap_or_else(|| Err(TimedOut.into())) {
+        if let Err(error) = written.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into())) {
             tracing::warn!(%error, "cannot record this start or stop, so `ringfort doctor` may miscount crashes");
         }
     }

@@ -2,6 +2,7 @@
 
 use ringfort_ring::id::DiskId;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::{IntoParams, ToSchema};
 
@@ -60,7 +61,8 @@ pub struct TraceTotals {
     /// Of bodies, in both directions.
     pub bytes: u64,
     /// The whole time, by what it was spent on.
-    pub spent_us: BTreeMap<String, u64>,
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub spent_us: BTreeMap<Cow<'static, str>, u64>,
 }
 
 /// What a query has found.

@@ -78,10 +78,8 @@ impl OutgoingBody {
                 request.client_wait = Some(request.log.timeline.clone().begin(Wait::Client));
             }
         }
-        match self
-            .request
-            .take_if(|it| is_last && it.client_wait.is_some())
-        {
+        let awaits_end = |it: &mut Answering| is_last && it.client_wait.is_some();
+        match self.request.take_if(awaits_end) {
             Some(_request) => Bytes::from_owner(LastBytes { bytes, _request }),
             None => bytes,
         }

@@ -9,7 +9,7 @@ use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::header_case::with_aws_case;
 use super::health::health;
-use super::outgoing::{OutgoingBody, RequestGuards};
+use super::outgoing::OutgoingBody;
 use super::trace::Answering;
 use super::{console, minio, query, site, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
@@ -196,8 +196,7 @@ async fn respond(
             });
         }
     }
-    let held: RequestGuards = (mark, in_flight, permit);
-    answer.map(|body| OutgoingBody::new(body, operation, answering, held))
+    answer.map(|body| OutgoingBody::new(body, operation, answering, (mark, in_flight, permit)))
 }
 
 /// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.

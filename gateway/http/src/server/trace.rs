@@ -7,6 +7,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{Severity, TraceTotals, TracedRequest};
 use ringfort_wire::timeline::{Obstacle, Wait, WaitGuard, micros};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -15,6 +16,11 @@ use std::time::Duration;
 const KEPT_MAX: [u32; 3] = [100, 50, 20];
 /// How many are logged.
 const LOGGED_MAX: [u32; 3] = [5, 2, 0];
+
+thread_local! {
+    /// Lends its buffers to the next description. Most are only filtered, summed or counted.
+    static SPARE: Cell<TracedRequest> = Cell::default();
+}
 
 /// A request whose answer is on its way. It ends when this is dropped.
 pub(super) struct Answering {
@@ -39,11 +45,11 @@ impl RequestLog {
         let round = coordinator.tracer().round.load(Relaxed);
         if round.wrapping_sub(*self.traced_round.get_or_insert(round)) >= 3 {
             self.traced_round = Some(round);
-            self.trace(coordinator, self.describe(coordinator, 0), None);
+            self.traced = self.trace(coordinator, 0, None).totals;
         }
     }
 
-    pub(super) fn trace_end(&mut self, gateway: &Gateway) {
+    pub(super) fn trace_end(&self, gateway: &Gateway) {
         let coordinator = gateway.coordinator();
         let (tracer, timings) = (coordinator.tracer(), self.timeline.0.lock());
         let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
@@ -74,7 +80,7 @@ impl RequestLog {
         if !is_kept && !tracer.is_watched.load(Relaxed) {
             return;
         }
-        let request = self.describe(coordinator, self.status);
+        let request = self.trace(coordinator, self.status, is_kept.then_some(severity));
         if rank < LOGGED_MAX[severity as usize] {
             tracing::warn!(
                 request_id = %request.id,
@@ -86,62 +92,48 @@ impl RequestLog {
                 "a request {}", if severity == Severity::Failed { "failed" } else { "was slow" }
             );
         }
-        self.trace(coordinator, request, is_kept.then_some(severity));
+        SPARE.set(request);
     }
 
-    fn trace(&mut self, coordinator: &Coordinator, request: TracedRequest, kept: Option<Severity>) {
-        let mut added = request.totals.clone();
-        added.combine(&self.traced, u64::saturating_sub);
-        if request.status == 0 {
-            self.traced = request.totals.clone();
-        }
-        coordinator.tracer().record(request, &added, kept);
-    }
-
-    fn describe(&self, coordinator: &Coordinator, status: u16) -> TracedRequest {
-        let (layout, mut timings) = (coordinator.layout(), self.timeline.0.lock());
+    /// Describes the request, and offers it to the watches.
+    fn trace(&self, to: &Coordinator, status: u16, kept: Option<Severity>) -> TracedRequest {
+        let (mut it, layout, mut timings) = (SPARE.take(), to.layout(), self.timeline.0.lock());
         let name = |disk: &DiskId| {
             let node = layout.as_ref().and_then(|layout| layout.node_of(*disk));
-            [
-                node.map_or("", |it| it.name.as_str()),
-                &hex::encode(&disk.0[..4]),
-            ]
-            .join("/")
+            let id = u128::from_be_bytes(disk.0) >> 96;
+            format!("{}/{id:08x}", node.map_or("", |it| it.name.as_str()))
         };
-        let mut cause = String::from_iter(timings.cause.iter().flat_map(|it| it.chars()).take(400));
-        if !cause.is_empty() && !timings.failed_disks.is_empty() {
+        it.cause = String::from_iter(timings.cause.as_deref().unwrap_or("").chars().take(600));
+        if !it.cause.is_empty() && !timings.failed_disks.is_empty() {
             let disks = Vec::from_iter(timings.failed_disks.iter().take(6).map(name));
-            cause += &format!(" (calls to {} failed)", disks.join(", "));
+            it.cause += &format!(" (calls to {} failed)", disks.join(", "));
         }
-        let caller = self
-            .signer
-            .as_ref()
-            .map(|it| [it.owner.as_str(), it.user_name()].join("/"));
-        TracedRequest {
-            id: self.request_id.clone(),
-            at_ms: coordinator.environment().now_ms(),
-            gateway: String::new(),
-            operation: self.operation().to_owned(),
-            bucket: self.bucket.as_ref().map_or("", |it| it.as_str()).to_owned(),
-            key: self.key.as_ref().map_or("", |it| it.as_str()).to_owned(),
-            caller: caller.unwrap_or_else(|| "anonymous".to_owned()),
-            access_key_id: self
-                .signer
-                .as_ref()
-                .map(|it| it.id.clone())
-                .unwrap_or_default(),
-            client: self.peer.client(self.origin.address).into_owned(),
-            status,
-            code: self.code.to_owned(),
-            cause,
-            slowest_disk: timings.slowest.map(|it| name(&it.1)).unwrap_or_default(),
-            slowest_call_us: timings.slowest.map_or(0, |it| micros(it.0)),
-            totals: TraceTotals {
-                requests: u64::from(status > 0),
-                errors: u64::from(status >= 400),
-                bytes: self.bytes,
-                spent_us: timings.divide(self.took()),
-            },
+        let (signer, bucket, key) = (self.signer.as_ref(), &self.bucket, &self.key);
+        for (field, text) in [
+            (&mut it.id, self.request_id.as_str()),
+            (&mut it.operation, self.operation()),
+            (&mut it.bucket, bucket.as_ref().map_or("", |it| it.as_str())),
+            (&mut it.key, key.as_ref().map_or("", |it| it.as_str())),
+            (&mut it.caller, signer.map_or("anonymous", |it| &it.owner)),
+            (&mut it.access_key_id, signer.map_or("", |it| &it.id)),
+            (&mut it.client, &*self.peer.client(self.origin.address)),
+            (&mut it.code, self.code),
+        ] {
+            text.clone_into(field);
         }
+        if let Some(signer) = signer {
+            it.caller.extend(["/", signer.user_name()]);
+        }
+        (it.at_ms, it.status) = (to.environment().now_ms(), status);
+        it.slowest_disk = timings.slowest.map(|it| name(&it.1)).unwrap_or_default();
+        it.slowest_call_us = timings.slowest.map_or(0, |it| micros(it.0));
+        it.totals = TraceTotals {
+            requests: u64::from(status > 0),
+            errors: u64::from(status >= 400),
+            bytes: self.bytes,
+            spent_us: timings.divide(self.took()),
+        };
+        to.tracer().record(&mut it, &self.traced, kept);
+        it
     }
 }
