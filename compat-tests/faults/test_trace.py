@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from botocore.exceptions import ClientError
+from harness.brokers import PASSWORD, USER, Nats
 from harness.events import Webhook
 from harness.peers import program
 from harness.process import wait_until
@@ -106,6 +107,36 @@ def test_the_audit_log_outlasts_an_outage_of_its_target(tmp_path: Path, is_minio
     records = {(it["message"]["message"], it["message"].get("key")) for it in hook.requests()}
     assert records >= {("request", "during"), ("entry", "last"), ("change", None), ("admin", None)}
     assert {it["headers"].get("authorization") for it in hook.requests()} == {"sesame" if is_minio else None}
+
+
+@pytest.mark.long
+def test_a_broker_gets_the_audit_log_across_its_restart(tmp_path: Path) -> None:
+    broker, password = Nats(tmp_path), tmp_path / "password"
+    store = Store(tmp_path, more=("--audit-target", "siem", "--bucket", "photos"))
+    password.write_text(PASSWORD)
+    login = ("--user", USER, "--password-file", password, "--target-ca-file", broker.certificates.authority)
+    sent: set[str] = set()
+
+    def write() -> None:
+        s3 = store.s3()
+        sent.update(s3.put_object(Bucket="photos", Key=str(it))["ResponseMetadata"]["RequestId"] for it in range(20))
+
+    def has_all() -> bool:
+        return sent <= {it.get("request_id") for it in broker.messages()}
+
+    with ExitStack() as stack:
+        stack.callback(broker.stop)
+        broker.start()
+        broker.prepare()
+        stack.callback(store.start().process.kill)
+        store.ringfort("target", "create", "siem", broker.url, *login, *broker.destination)
+        write()
+        wait_until(has_all, "every record", 60, 1)
+        broker.process.terminate(60)
+        write()
+        wait_until(lambda: "audit-target-failing" in store.run("doctor").stdout, "a finding", 60, 3)
+        broker.start()
+        wait_until(has_all, "the records of the outage", 60, 1)
 
 
 @pytest.mark.long
