@@ -64,7 +64,7 @@ pub struct ClientOptions {
 pub struct PoolOptions {
     /// Connections to one node.
     pub connections: usize,
-    /// Calls in progress on one connection.
+    /// Calls in progress on one connection. One disk gets at most half of them.
     pub in_flight_max: usize,
 }
 
@@ -79,8 +79,8 @@ impl Default for ClientOptions {
             liveness: Liveness::default(),
             reconnect: Reconnect::default(),
             metadata: pool(2, 256),
-            chunks: pool(2, 16),
-            repair: pool(1, 8),
+            chunks: pool(2, 32),
+            repair: pool(1, 16),
             has_unencrypted_chunks: false,
         }
     }

@@ -1,12 +1,14 @@
 //! The calls in progress on one connection: which to send next, which are overdue, and which to cancel at the node. No I/O.
 //!
-//! Calls are sent in order, and at most `in_flight_max` are at the node at once. A call that ends before it is sent leaves nothing
+//! At most `in_flight_max` calls are at the node at once. They are sent in order, except that a disk waits once it has as many places
+//! as are still free: slow disks must leave room for the others. A call that ends before it is sent leaves nothing
 //! behind, so a node that reads nothing cannot fill the caller's memory.
 //!
 //! If the node reports timeouts, a call's deadline is an idle timeout: it is postponed while the connection moves data.
 
 use crate::transport::TRANSFER_MAX;
-use std::collections::{BTreeMap, BTreeSet};
+use ringfort_ring::id::DiskId;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,8 +26,7 @@ pub(super) struct Calls<M, W> {
     in_flight_max: usize,
     in_flight: usize,
     last_id: u64,
-    /// Calls up to this id have been sent or have ended.
-    sent_up_to: u64,
+    queues: Vec<DiskQueue>,
     open: BTreeMap<u64, Call<M, W>>,
     deadlines: BTreeSet<(Instant, u64)>,
     /// Calls that the node still works on, although nobody waits for them.
@@ -37,7 +38,16 @@ pub(super) struct Calls<M, W> {
     answered_late_at: Option<Instant>,
 }
 
+/// The calls for one disk, or for the node as a whole.
+#[derive(Default)]
+struct DiskQueue {
+    disk: Option<DiskId>,
+    in_flight: usize,
+    unsent: VecDeque<u64>,
+}
+
 struct Call<M, W> {
+    queue: usize,
     deadline: Instant,
     began: Instant,
     /// `None` if the deadline is fixed.
@@ -65,7 +75,7 @@ impl<M, W> Calls<M, W> {
             in_flight_max,
             in_flight: 0,
             last_id: 0,
-            sent_up_to: 0,
+            queues: Vec::new(),
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             cancelled: Vec::new(),
@@ -76,10 +86,16 @@ impl<M, W> Calls<M, W> {
     }
 
     /// Adds a call, and returns its id, which is never 0.
-    pub(super) fn add(&mut self, request: M, deadline: Instant, waiter: W, now: Instant) -> u64 {
+    pub(super) fn add(&mut self, disk: Option<DiskId>, request: M, deadline: Instant, waiter: W, now: Instant) -> u64 {
         self.last_id += 1;
+        let queue = self.queues.iter().take_while(|it| it.disk != disk).count();
+        if queue == self.queues.len() {
+            self.queues.push(DiskQueue { disk, ..DiskQueue::default() });
+        }
+        self.queues[queue].unsent.push_back(self.last_id);
         let may_wait = self.node_reports_timeouts && self.open.len() < BACKLOG_MAX;
         let call = Call {
+queue,
             deadline,
             began: now,
             idle_timeout: may_wait.then(|| deadline - now),
@@ -115,8 +131,14 @@ impl<M, W> Calls<M, W> {
 
     /// Whether [`Self::next`] has something.
     pub(super) fn has_next(&self) -> bool {
-        let has_room = self.in_flight < self.in_flight_max;
-        !self.cancelled.is_empty() || (has_room && self.open.len() > self.in_flight)
+        !self.cancelled.is_empty() || self.next_request().is_some()
+    }
+
+    fn next_request(&self) -> Option<u64> {
+        let free = self.in_flight_max - self.in_flight;
+        let has_room = |queue: &&DiskQueue| queue.disk.map_or(0, |_| queue.in_flight) < free;
+        let ready = self.queues.iter().filter(has_room);
+        ready.filter_map(|it| it.unsent.front().copied()).min()
     }
 
     /// Cancellations come first, because they make room at the node.
@@ -124,12 +146,11 @@ impl<M, W> Calls<M, W> {
         if let Some(id) = self.cancelled.pop() {
             return Some(Next::Cancel(id));
         }
-        if !self.has_next() {
-            return None;
-        }
-        let (&id, call) = self.open.range_mut(self.sent_up_to + 1..).next()?;
+        let id = self.next_request()?;
+        let call = self.open.get_mut(&id)?;
         let request = call.request.take()?;
-        self.sent_up_to = id;
+        self.queues[call.queue].unsent.pop_front();
+        self.queues[call.queue].in_flight += 1;
         self.in_flight += 1;
         Some(Next::Request {
             id,
@@ -140,7 +161,7 @@ impl<M, W> Calls<M, W> {
 
     /// Ends a call that the node is done with. `None` if the call has already ended, or was never sent.
     pub(super) fn finish(&mut self, id: u64, now: Instant) -> Option<W> {
-        let call = (id <= self.sent_up_to).then(|| self.remove(id))??;
+        let call = self.is_sent(id).then(|| self.remove(id))??;
         if now >= call.began + CONGESTED_AFTER {
             self.answered_late_at = Some(now);
         }
@@ -154,11 +175,14 @@ impl<M, W> Calls<M, W> {
 
     /// Ends a call before its answer. `None` if it has already ended.
     pub(super) fn cancel(&mut self, id: u64) -> Option<W> {
-        let waiter = self.remove(id)?.waiter;
-        if id <= self.sent_up_to {
+        if self.is_sent(id) {
             self.cancelled.push(id);
         }
-        Some(waiter)
+        Some(self.remove(id)?.waiter)
+    }
+
+    fn is_sent(&self, id: u64) -> bool {
+        self.open.get(&id).is_some_and(|it| it.request.is_none())
     }
 
     /// The earliest deadline.
@@ -184,7 +208,7 @@ impl<M, W> Calls<M, W> {
     /// The call's new deadline, if it gets one.
     fn postpone(&mut self, id: u64, moved_at: Instant, now: Instant) -> Option<Instant> {
         // Behind requests that hang at the node, a call could wait for many timeouts before it is sent.
-        if id > self.sent_up_to && self.is_node_slow(now) {
+        if !self.is_sent(id) && self.is_node_slow(now) {
             return None;
         }
         let call = self.open.get_mut(&id)?;
@@ -204,7 +228,13 @@ impl<M, W> Calls<M, W> {
     fn remove(&mut self, id: u64) -> Option<Call<M, W>> {
         let call = self.open.remove(&id)?;
         self.deadlines.remove(&(call.deadline, id));
-        self.in_flight -= usize::from(call.request.is_none());
+        let queue = &mut self.queues[call.queue];
+        if call.request.is_none() {
+            self.in_flight -= 1;
+            queue.in_flight -= 1;
+        } else if let Ok(at) = queue.unsent.binary_search(&id) {
+            queue.unsent.remove(at);
+        }
         Some(call)
     }
 }
@@ -217,7 +247,7 @@ mod tests {
     fn four(now: Instant) -> Calls<u64, u64> {
         let mut calls = Calls::new(2, true);
         for n in 1..=4 {
-            assert_eq!(calls.add(n, now + Duration::from_secs(10 - n), n, now), n);
+            assert_eq!(calls.add(None, n, now + Duration::from_secs(10 - n), n, now), n);
         }
         calls
     }
@@ -303,9 +333,27 @@ mod tests {
         for (reports_timeouts, expired) in [(true, 3), (false, BACKLOG_MAX + 3)] {
             let mut calls = Calls::new(2, reports_timeouts);
             for _ in 0..BACKLOG_MAX + 3 {
-                calls.add((), deadline, (), now);
+                calls.add(None, (), deadline, (), now);
             }
             assert_eq!(calls.expire(Some(deadline), deadline).len(), expired);
         }
+    }
+
+    #[test]
+    fn slow_disks_leave_room_for_the_others_and_for_the_node() {
+        let (mut calls, now) = (Calls::new(8, true), Instant::now());
+        let disks = [[Some(1); 10], [Some(2); 10]].concat();
+        for (n, disk) in (1..).zip(disks.into_iter().chain([Some(3), Some(3), None])) {
+            calls.add(disk.map(DiskId::from_u128), n, now, n, now);
+        }
+        assert_eq!(sent(&mut calls), [1, 2, 3, 4, 11, 12, 21, 23]);
+        assert_eq!(calls.finish(5, now), None, "it was passed, not sent");
+        assert_eq!(calls.finish(21, now), Some(21));
+        assert_eq!(sent(&mut calls), [22]);
+        assert_eq!(calls.cancel(5), Some(5));
+        for id in [1, 2, 22, 23] {
+            assert_eq!(calls.finish(id, now), Some(id));
+        }
+        assert_eq!(sent(&mut calls), [6, 13]);
     }
 }

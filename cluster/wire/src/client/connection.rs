@@ -237,7 +237,7 @@ impl Connection {
             done(Err(broken(&why.message)));
             return None;
         }
-        let (kind, body) = (request.kind(), request.encode());
+        let (kind, disk, body) = (request.kind(), request.disk(), request.encode());
         let mut state = shared.state.lock();
         if let Some(error) = state.ended.clone() {
             drop(state);
@@ -252,7 +252,7 @@ impl Connection {
         };
         let id = state
             .calls
-            .add(request, deadline, Waiter { kind, done }, Instant::now());
+            .add(disk, request, deadline, Waiter { kind, done }, Instant::now());
         let is_earliest = state.checks_at.is_none_or(|at| deadline < at);
         drop(state);
         shared.writer.notify_one();

@@ -273,6 +273,32 @@ async fn a_full_lane_makes_calls_wait_in_their_callers_and_other_lanes_go_on() {
 }
 
 #[tokio::test]
+async fn a_hung_disk_fills_no_lane_to_its_node() {
+    let authority = authority();
+    let served = Served::start(identity(&authority, A, Role::Node), Echo::shared()).await;
+    let transport = transport(&authority, &served);
+    let Request::FetchChunk(mut healthy) = fetch(7) else {
+        panic!("it fetches a chunk");
+    };
+    healthy.to.disk.0[0] ^= 1;
+    let ended = Arc::new(AtomicUsize::new(0));
+    for lane in Lane::ALL {
+        let request = || Request::FetchChunk(healthy.clone());
+        let read = || transport.send(A, lane, request(), Payload::new(), LONG);
+        read().await.unwrap();
+        for _ in 0..600 {
+            let ended = Arc::clone(&ended);
+            let done: Done = Box::new(move |_| ended.store(1, Ordering::SeqCst));
+            Arc::clone(&transport).start(A, lane, fetch(HANG), Payload::new(), LONG, done);
+        }
+        for outcome in join_all((0..300).map(|_| read())).await {
+            assert_eq!(outcome.unwrap().1.len(), 7);
+        }
+        assert_eq!(ended.load(Ordering::SeqCst), 0);
+    }
+}
+
+#[tokio::test]
 async fn small_calls_use_a_second_connection_only_while_the_first_is_busy() {
     let authority = authority();
     let (service, mut events) = Echo::watched();

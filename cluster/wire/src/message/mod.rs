@@ -59,6 +59,7 @@ pub use usage::*;
 pub use versions::{AmendedSummary, VersionsSummary};
 
 use crate::error::{NodeError, NodeErrorCode};
+use ringfort_ring::id::DiskId;
 use serde::{Deserialize, Serialize};
 
 macro_rules! requests {
@@ -179,6 +180,34 @@ pub trait Call: Send + 'static {
     fn into_request(self) -> Request;
     /// The answer, if it is of this kind.
     fn reply(response: Response) -> Option<Self::Reply>;
+}
+
+impl Request {
+    /// The disk that a frequent kind of request waits for; the first, if there are several.
+    #[must_use]
+    pub fn disk(&self) -> Option<DiskId> {
+        let to = match self {
+            Self::Prepare(it) => it.to,
+            Self::Accept(it) => it.to,
+            Self::Withdraw(it) => it.to,
+            Self::Read(it) => it.to,
+            Self::ReadParts(it) => it.to,
+            Self::List(it) => it.shards.first()?.to,
+            Self::CompareList(it) => it.list.shards.first()?.to,
+            Self::StoreChunk(it) => it.to,
+            Self::StoreSealedChunk(it) => it.0.to,
+            Self::FetchChunk(it) => it.to,
+            Self::FetchSealedChunk(it) => it.range.to,
+            Self::VerifyChunk(it) => it.to,
+            Self::FindPieces(it) => it.to,
+            Self::LinkChunk(it) => it.to,
+            Self::ScanRows(it) => it.wanted.first()?.to,
+            Self::ScanChunks(it) => it.wanted.first()?.to,
+            Self::FetchRows(it) => it.rows.first()?.0,
+            _ => return None,
+        };
+        Some(to.disk)
+    }
 }
 
 requests! {

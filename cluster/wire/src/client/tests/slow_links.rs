@@ -87,7 +87,7 @@ async fn an_unsent_call_times_out_before_earlier_calls_with_later_deadlines() {
     // The timer is set for their deadline meanwhile.
     sleep(Duration::from_secs(1)).await;
     let began = Instant::now();
-    let hasty = connection.call(ping(), Payload::new(), began + LIMIT);
+    let hasty = connection.call(fetch(1), Payload::new(), began + LIMIT);
     assert_eq!(hasty.await, Err(CallError::TimedOut));
     assert!(began.elapsed() < 2 * LIMIT);
 }
