@@ -18,6 +18,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+/// More chunks ahead would only push each other out of the processor's cache.
+const READ_AHEAD_MAX: usize = 4;
+
 /// A streamed body. An error ends it, and the receiver must then abort its connection, never end the body silently.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
@@ -134,7 +137,7 @@ impl Download {
                 < self
                     .coordinator
                     .chunks_in_flight()
-                    .min(self.read_ahead.max(1))
+                    .min(self.read_ahead.clamp(1, READ_AHEAD_MAX))
     }
 
     fn is_crowded(&self) -> bool {

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use ringfort_md5::Md5;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
+use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
@@ -29,6 +30,8 @@ const MOVES_MAX: u32 = 2;
 const SHORT_CHUNKS_MAX: usize = 2048;
 /// A client gets a chunk's memory only after it has sent more than this.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
+/// So many full chunks in a row go to one partition of a pool. Their fragments then share fsyncs, and are read without seeks.
+const RUN_CHUNKS: usize = 8;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
@@ -335,6 +338,17 @@ impl BodyWriter {
         })
     }
 
+    /// An id beside the last chunk's, to use instead of `drawn`.
+    fn continue_run(&self, drawn: ChunkId) -> Option<ChunkId> {
+        let last = self.chunks.last()?;
+        code_of(&*self.coordinator.layout()?, drawn)?;
+        let continues = last.len >= ChunkRef::PLAIN_MAX_BYTES
+            && !self.chunks.len().is_multiple_of(RUN_CHUNKS)
+            && ChunkHome::of_chunk(last.id.0) == ChunkHome::of_chunk(drawn.0)
+            && self.coordinator.can_store(last.id);
+        continues.then(|| self.coordinator.draw_link_id(last.id))?
+    }
+
     async fn send_filling(&mut self) -> Result<(), WriteError> {
         match self.filling.take() {
             Some(chunk) => self.send_chunk(chunk).await,
@@ -353,6 +367,7 @@ impl BodyWriter {
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
         let id = self.draw_id(builder.stored_len());
+let id = self.continue_run(id).unwrap_or(id);
         let code = self.coordinator.layout().and_then(|it| code_of(&it, id));
         let outgoing = builder.finish(id, code).await?;
         self.add_chunk(outgoing);

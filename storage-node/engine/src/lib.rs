@@ -190,6 +190,11 @@ impl Engine {
         self.enqueue(mutation, caching, |record| self.inner.queue.push(record))
     }
 
+    /// Says that more chunks of an upload are about to be submitted. A spinning disk lets them share a sync.
+    pub fn expect_chunks(&self) {
+        self.inner.queue.expect_chunks();
+    }
+
     /// Like [`Self::submit`], for a row. The writer wakes only when the calling task yields, so rows that arrive together share
     /// a commit. Must be called within a runtime.
     pub fn submit_in_group(&self, mutation: Mutation) -> Commit {

@@ -12,11 +12,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 /// Rows may pass a chunk of this size.
 const LARGE_CHUNK_BYTES: u64 = 256 << 10;
 /// How many bytes of rows may pass before the next large chunk is written.
 const PASSING_BYTES_MAX: u64 = 1 << 20;
+/// An upload's next chunk is awaited for this long. At 1 Gbit/s, one takes 36 ms.
+const NEXT_CHUNK_WITHIN: Duration = Duration::from_millis(60);
 
 /// A queued record. Its payload comes in two pieces (a row's state and body).
 #[derive(Debug)]
@@ -72,9 +75,18 @@ struct QueueState {
     is_stopping: bool,
     has_moved: bool,
     passed_bytes: u64,
+    next_chunk_by: Option<Instant>,
 }
 
 impl QueueState {
+    /// How much longer the next commit should wait for the chunks of uploads. Nothing else ever waits for them.
+    fn patience(&self, commit_bytes: u64, due: Instant, now: Instant) -> Option<Duration> {
+        let until = self.next_chunk_by?.min(due);
+        let has_only_chunks = self.submitted.iter().all(QueuedRecord::is_large_chunk);
+        let may_grow = has_only_chunks && self.copies.is_empty() && self.bytes < commit_bytes;
+        (may_grow && now < until).then(|| until - now)
+    }
+
     fn submit(&mut self, item: QueuedRecord) {
         let may_pass = item.is_new_row() && self.passed_bytes < PASSING_BYTES_MAX;
         let ahead = self.submitted.iter().rev();
@@ -123,8 +135,10 @@ impl WriteQueue {
     pub(crate) fn push_deferred(self: &Arc<Self>, item: QueuedRecord) -> Option<DeferredWakeup> {
         let mut waiting = self.waiting.lock();
         waiting.bytes += item.payload_len();
+        // Large chunks may be waiting for more of their kind.
+        let is_first = waiting.submitted.iter().all(QueuedRecord::is_large_chunk);
         waiting.submit(item);
-        (waiting.submitted.len() == 1).then(|| DeferredWakeup(Arc::clone(self)))
+        is_first.then(|| DeferredWakeup(Arc::clone(self)))
     }
 
     /// Queues all items at once, so that they take as few commits as possible.
@@ -196,6 +210,18 @@ impl WriteQueue {
                     }
                 }
             }
+        }
+    }
+
+    pub(crate) fn expect_chunks(&self) {
+        self.waiting.lock().next_chunk_by = Some(Instant::now() + NEXT_CHUNK_WITHIN);
+    }
+
+    /// Waits while uploads keep adding chunks, until they fill a commit or it is `due`.
+    pub(crate) fn await_chunks(&self, commit_bytes: u64, due: Instant) {
+        let mut waiting = self.waiting.lock();
+        while let Some(left) = waiting.patience(commit_bytes, due, Instant::now()) {
+            self.wake.wait_for(&mut waiting, left);
         }
     }
 
@@ -301,5 +327,23 @@ mod tests {
             assert_eq!(queue.size(), (3, 15));
             while queue.pop_if(|_| true).is_some() {}
         }
+    }
+
+    #[test]
+    fn only_the_chunks_of_a_running_upload_wait_for_more() {
+        let (queue, ms) = (Arc::new(WriteQueue::default()), Duration::from_millis);
+        let (entry, first, second) = crate::split(large_chunk(1)).expect("it is short");
+        queue.push(QueuedRecord { entry, first, second, ..record() });
+        let patience = |bytes, due, now| queue.waiting.lock().patience(bytes, due, now);
+        let now = Instant::now();
+        assert_eq!(patience(1 << 20, now + ms(9), now), None);
+        queue.expect_chunks();
+        assert_eq!(patience(1 << 20, now + ms(9), now), Some(ms(9)));
+        assert_eq!(patience(1 << 20, now, now), None, "it is due");
+        assert_eq!(patience(256 << 10, now + ms(9), now), None, "it is full");
+        let paused = Instant::now() + NEXT_CHUNK_WITHIN;
+        assert_eq!(patience(1 << 20, paused + ms(9), paused), None);
+        assert!(queue.push_deferred(record()).is_some());
+        assert_eq!(patience(1 << 20, now + ms(9), now), None);
     }
 }

@@ -305,7 +305,7 @@ impl Inner {
     fn prefetch(&self, segment: &SegmentFile, chunk: &ChunkEntry, range: &Range<u32>) {
         /// Up to here, reading on from the record's head costs less than a second seek.
         const NEAR_HEAD_BYTES: u32 = 512 << 10;
-        if self.store.disk.is_rotational() {
+        if self.store.does_seek() {
             let at = &chunk.location;
             let end = at.record_len() - u64::from(at.payload_len.saturating_sub(range.end));
             let skip = u64::from(range.start) * u64::from(range.start > NEAR_HEAD_BYTES);

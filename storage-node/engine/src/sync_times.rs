@@ -5,6 +5,7 @@
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,6 +16,9 @@ const REMEMBERED: usize = 256;
 
 /// A larger commit counts with its time per this many bytes. Otherwise a healthy disk would look slow whenever it is busy.
 const USUAL_COMMIT_BYTES: u64 = 2 << 20;
+/// A platter may happen to be in place for one such sync, but not for so many.
+const QUICK: Duration = Duration::from_millis(2);
+const QUICK_IN_A_ROW: u32 = 12;
 
 /// How long the syncs of the last ten seconds took.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,20 +33,29 @@ pub struct SyncTimes {
 
 /// The last syncs of one disk: when each ended, and how long it took.
 #[derive(Debug, Default)]
-pub struct SyncLog(Mutex<VecDeque<(Instant, Duration)>>);
+pub struct SyncLog { recent: Mutex<VecDeque<(Instant, Duration)>>, quick_in_a_row: AtomicU32 }
 
 impl SyncLog {
     pub fn note(&self, ended: Instant, took: Duration, bytes: u64) {
         let took = took / u32::try_from((bytes / USUAL_COMMIT_BYTES).max(1)).unwrap_or(u32::MAX);
-        let mut syncs = self.0.lock();
+        if !self.rules_out_seeks() {
+            let count = self.quick_in_a_row.load(Relaxed) + 1;
+            self.quick_in_a_row.store(if took < QUICK { count } else { 0 }, Relaxed);
+        }
+        let mut syncs = self.recent.lock();
         if syncs.len() >= REMEMBERED {
             syncs.pop_front();
         }
         syncs.push_back((ended, took));
     }
 
+    /// Whether the disk has ever been too quick for one that spins.
+    pub(crate) fn rules_out_seeks(&self) -> bool {
+        self.quick_in_a_row.load(Relaxed) >= QUICK_IN_A_ROW
+    }
+
     pub fn times(&self, now: Instant) -> SyncTimes {
-        let syncs = self.0.lock();
+        let syncs = self.recent.lock();
         let recent = syncs
             .iter()
             .filter(|(ended, _)| now.saturating_duration_since(*ended) <= WINDOW);
@@ -102,5 +115,14 @@ mod tests {
             (times.syncs, times.longest),
             (REMEMBERED, Duration::from_millis(1))
         );
+    }
+
+    #[test]
+    fn only_a_run_of_quick_syncs_shows_that_a_disk_does_not_seek() {
+        let log = SyncLog::default();
+        for (count, ms, expected) in [(11, 1, false), (1, 8, false), (11, 1, false), (1, 1, true), (300, 90, true)] {
+            (0..count).for_each(|_| log.note(Instant::now(), Duration::from_millis(ms), 512));
+            assert_eq!(log.rules_out_seeks(), expected);
+        }
     }
 }

@@ -15,6 +15,7 @@ const COLD_AFTER: Duration = Duration::from_millis(8);
 #[derive(Debug)]
 pub struct TimeSlice {
     disk: Arc<dyn Disk>,
+does_seek: bool,
     ends: Instant,
     /// When the last batch began, and its size.
     batch: Option<(Instant, usize)>,
@@ -32,6 +33,7 @@ impl Engine {
         TimeSlice {
             disk: Arc::clone(&store.disk),
             ends: now(&*store.disk) + store.options.scan_time,
+does_seek: store.does_seek(),
             batch: None,
         }
     }
@@ -47,7 +49,7 @@ impl TimeSlice {
     /// How many entries to read next. A batch cannot be interrupted, so batches grow only while they are quick.
     pub fn next_batch(&mut self) -> usize {
         let now = now(&*self.disk);
-        let most = if self.disk.is_rotational() { 64 } else { 256 };
+        let most = if self.does_seek { 64 } else { 256 };
         let quick = self.batch.filter(|(began, _)| now - *began < COLD_AFTER);
         let len = quick.map_or(COLD_ENTRIES, |(_, len)| (4 * len).min(most));
         self.batch = Some((now, len));

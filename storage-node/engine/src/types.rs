@@ -207,7 +207,7 @@ pub struct EngineOptions {
     /// Maximum bytes preallocated for a segment file (default 256 MiB); less while the disk holds little data. A larger record
     /// gets a larger file.
     pub segment_bytes: u64,
-    /// Maximum bytes in one group commit (default 16 MiB). A larger record gets its own commit.
+    /// Maximum bytes in one group commit (default 16 MiB), doubled while a spinning disk streams. A larger record gets its own commit.
     pub commit_bytes: u64,
     /// Log bytes after which a checkpoint is due (default 1 GiB); fewer on a disk with less room.
     pub checkpoint_bytes: u64,

@@ -94,3 +94,16 @@ async fn a_short_range_fetches_one_frame_of_one_fragment() {
     );
     assert_eq!(Vec::from_iter(lengths.try_iter()), [65_552]);
 }
+
+#[tokio::test]
+async fn consecutive_chunks_of_a_large_body_share_a_partition() {
+    let rig = coded_rig();
+    let key = rig.coordinator.new_bare_key();
+    let mut writer = rig.coordinator.body_writer(owner(), 0, key);
+    writer.push(vec![7; 17 * LEN].into()).await.unwrap();
+    let body = writer.finish().await.unwrap();
+    let placement = rig.coordinator.layout().unwrap().chunk_placement();
+    let partitions = Vec::from_iter(body.chunks().iter().map(|it| placement.partition_of(it.id.0)));
+    let runs = partitions.chunk_by(PartialEq::eq).map(<[_]>::len);
+    assert_eq!(Vec::from_iter(runs), [5]);
+}

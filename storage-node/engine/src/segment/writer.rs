@@ -1,8 +1,8 @@
 //! The one writer of the log: group commit.
 //!
 //! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
-//! the index, then their submitters are notified. There is no timer. A commit stays within one segment, and only one is in flight
-//! at a time, so a record that names position P as synced proves everything before P.
+//! the index, then their submitters are notified. Only large uploads to a spinning disk wait for a timer. A commit stays within one
+//! segment, and only one is in flight at a time, so a record that names position P as synced proves everything before P.
 
 mod link;
 mod recover;
@@ -38,6 +38,10 @@ use write::write_commit;
 
 /// After this much idle time, the last synced position is written to the anchor (docs/internals/design/disks.md).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
+/// The same after nothing but large chunks on a spinning disk, or a slow upload would pay a seek after each.
+const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
+/// A sync costs a spinning disk about three seeks, so the chunks of uploads get one this often.
+const STREAM_INTERVAL: Duration = Duration::from_millis(150);
 /// Room that every segment keeps for its end marker.
 const END_MARKER_ROOM: u64 = 2 * COMMIT_ALIGN;
 
@@ -60,6 +64,9 @@ pub struct Writer {
     free_asked_at: u64,
     /// Whether the last commit left a large chunk waiting, to finish small objects sooner. The next one takes it.
     has_deferred_chunk: bool,
+    /// When the last commit began that took large chunks to a spinning disk.
+    streamed_at: Option<Instant>,
+    quiet_after: Duration,
 }
 
 /// A record in the commit being built.
@@ -89,6 +96,8 @@ impl Writer {
             lowest_recovered: None,
             free_asked_at: 0,
             has_deferred_chunk: false,
+streamed_at: None,
+quiet_after: QUIET_AFTER,
         }
     }
 
@@ -96,8 +105,12 @@ impl Writer {
     pub fn run(mut self) {
         loop {
             let is_anchored = self.store.anchored();
-            match self.queue.wait((!is_anchored).then_some(QUIET_AFTER)) {
+            match self.queue.wait((!is_anchored).then_some(self.quiet_after)) {
                 Wakeup::Work => {
+                    if let Some(began) = self.streamed_at {
+                        let most = self.commit_bytes().min(self.store.options.queue_bytes.into());
+                        self.queue.await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
+                    }
                     self.step();
                 }
                 Wakeup::Quiet => self.write_anchor(),
@@ -154,6 +167,28 @@ impl Writer {
         true
     }
 
+    fn commit_bytes(&self) -> u64 {
+        self.store.options.commit_bytes << u8::from(self.streamed_at.is_some())
+    }
+
+    /// Spares a spinning disk the seeks around large chunks.
+    fn note_stream(&mut self, commit: &mut [PendingRecord], began: Instant) {
+        self.quiet_after = QUIET_AFTER;
+        let chunks = commit.iter().filter(|it| it.item.is_large_chunk()).count();
+        if !self.store.does_seek() {
+            self.streamed_at = None;
+        } else if chunks > 0 {
+            self.streamed_at = Some(began);
+            if chunks == commit.len() {
+                self.quiet_after = STREAM_QUIET_AFTER;
+            }
+            // Direct writes would reach the disk first, and the arm would return for what lies between them.
+            for record in commit {
+                record.item.caching = CachePolicy::Keep;
+            }
+        }
+    }
+
     fn item_len(&self, item: &QueuedRecord) -> u64 {
         // The key length bounds the fields. This upper bound is only used to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
@@ -166,7 +201,7 @@ impl Writer {
     /// Dequeues as much as fits in one commit, keeping the items that are admitted.
     fn gather(&mut self, first: QueuedRecord, mut links: LinkAdmission) -> Vec<PendingRecord> {
         let start = self.offset;
-        let limit = (self.room_end - END_MARKER_ROOM).min(start + self.store.options.commit_bytes);
+        let limit = (self.room_end - END_MARKER_ROOM).min(start + self.commit_bytes());
         let mut commit: Vec<PendingRecord> = Vec::new();
         let (mut rows, mut chunks) = (HashSet::new(), HashSet::new());
         let mut at = start;
@@ -365,7 +400,7 @@ impl Writer {
     }
 
     /// Writes, syncs and applies a commit, then notifies its submitters.
-    fn commit(&mut self, commit: Vec<PendingRecord>) {
+    fn commit(&mut self, mut commit: Vec<PendingRecord>) {
         let Some(segment) = self.segment.clone().filter(|_| !commit.is_empty()) else {
             return;
         };
@@ -376,6 +411,7 @@ impl Writer {
         let zeros = self.zeros.behind(start, end, self.room_end);
         // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
         let began = Instant::now();
+        self.note_stream(&mut commit, began);
         if let Err(error) = write_commit(&segment, &commit, zeros) {
             let error = self.on_failed_write(&segment, start, &error);
             finish_all(commit, &Err(error));

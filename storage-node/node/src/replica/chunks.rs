@@ -2,6 +2,7 @@
 
 use super::{DiskReplica, check_epoch, node_error};
 use ringfort_engine::{CachePolicy, Ciphertext, EngineError, Mutation};
+use ringfort_types::fragment::FragmentSeal;
 use ringfort_types::id::{BucketId, ChunkId, Payload};
 use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::blocking::process_bytes;
@@ -45,6 +46,9 @@ impl DiskReplica {
         }
         let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
         let permit = self.inner.engine.reserve(bytes).await.map_err(node_error)?;
+        if is_full_size(&request.chunk) {
+            self.inner.engine.expect_chunks();
+        }
         let commit = {
             // Check again, and hold the lock until the record has its place in the log. A member that copies the partition in the
             // next epoch would miss a chunk acknowledged in an epoch that has ended.
@@ -184,6 +188,13 @@ impl DiskReplica {
             }
         }
     }
+}
+
+/// Whether a chunk, or the chunk of a fragment, is as long as can be. Its body then probably goes on.
+fn is_full_size(piece: &ChunkRef) -> bool {
+    let fragment = FragmentSeal::parse(&piece.digest, piece.len);
+    let geometry = fragment.map(|it| it.stripe.geometry);
+    geometry.map_or(piece.len, |it| it.full_len() * u32::from(it.k())) >= ChunkRef::PLAIN_MAX_BYTES
 }
 
 async fn has_digest(digest: [u8; 32], data: Payload) -> bool {
