@@ -9,10 +9,11 @@ import shutil
 import signal
 import sys
 import tempfile
+import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from types import SimpleNamespace
@@ -27,7 +28,7 @@ from harness.process import ManagedProcess, wait_until
 KEYS = Keys("disk-time", "disk-time-secret")
 SMALL_BYTES, LARGE_BYTES = 32 * KIB, 32 * MIB
 BODY = os.urandom(LARGE_BYTES)
-CASES = ("get-32k", "head", "list", "get-32m", "rebuild", "put-32k", "put-32m", "delete")
+CASES = ("get-32k", "head", "list", "get-32m", "rebuild", "rebuild-busy", "put-32k", "put-32m", "delete")
 
 
 class Request(NamedTuple):
@@ -98,8 +99,8 @@ class Server:
         return sum(float(line.split()[-1]) for line in lines if line.startswith(("ringfort_disk_rows{", "ringfort_disk_chunks{")))
 
 
-def counts(disks: list[Disk]) -> Counter[str]:
-    return sum((disk.counts() for disk in disks), Counter())
+def used_since(before: list[Counter[str]], disks: list[Disk]) -> list[Counter[str]]:
+    return [disk.counts() - earlier for disk, earlier in zip(disks, before, strict=True)]
 
 
 def requests_of(case: str, small: int, large: int) -> tuple[list[Request], int]:
@@ -116,17 +117,36 @@ def requests_of(case: str, small: int, large: int) -> tuple[list[Request], int]:
     }[case]
 
 
-def rebuild(server: Server, kind: str) -> tuple[Counter[str], float]:
-    """Empties the last disk. Returns what the others did until it was full again, and how long that took."""
-    records = server.stored_records()
+def rebuild(server: Server, kind: str, readers: int, small: int) -> tuple[list[Counter[str]], float, int]:
+    """Empties the last disk. Returns what each disk did until it was full again, how long that took, and how many reads failed."""
+    records, ended = server.stored_records(), threading.Event()
     server.stop()
     shutil.rmtree(server.folders[-1])
     server.folders[-1].mkdir()
     (server.folders[-1] / "new-disk").touch()
     server.start(kind)
-    before, began = counts(server.disks[:-1]), time.monotonic()
-    wait_until(lambda: server.stored_records() >= records, "the rebuild", 3600, 0.5)
-    return counts(server.disks[:-1]) - before, time.monotonic() - began
+
+    def read() -> int:
+        client, failed = server.client(), 0
+        while not ended.is_set():
+            failed += client.try_to_send("GET", path_of("small", random.randrange(small)), (), b"")[0] != 200
+        return failed
+
+    def forget() -> int:
+        """Keeps the readers cold, as they are in a store that is far larger than memory."""
+        while not ended.wait(2):
+            for segment in (it for folder in server.folders for it in folder.rglob("*.seg")):
+                with suppress(FileNotFoundError), segment.open() as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return 0
+
+    with ThreadPoolExecutor(readers + 1) as pool, ExitStack() as undo:
+        undo.callback(ended.set)
+        load = [pool.submit(work) for work in [read] * readers + [forget] * bool(readers)]
+        before, began = [disk.counts() for disk in server.disks], time.monotonic()
+        wait_until(lambda: server.stored_records() >= records, "the rebuild", 3600, 0.5)
+        used, seconds = used_since(before, server.disks), time.monotonic() - began
+    return used, seconds, sum(it.result() for it in load)
 
 
 def measure(server: Server, label: str, cases: list[str], args: argparse.Namespace) -> int:
@@ -141,17 +161,21 @@ def measure(server: Server, label: str, cases: list[str], args: argparse.Namespa
         server.stop()
         server.start(args.kind)
         server.client().send("HEAD", "/bench")
-        if case == "rebuild":
-            used, seconds = rebuild(server, args.kind)
-            count, failed = args.objects + args.large_objects, 0
+        if case.startswith("rebuild"):
+            each, seconds, failed = rebuild(server, args.kind, 32 if case == "rebuild-busy" else 0, args.objects)
+            count, size = args.objects + args.large_objects, each[-1]["written_bytes"]
+            size = min(size, args.objects * SMALL_BYTES + args.large_objects * LARGE_BYTES)
         else:
             requests, clients = requests_of(case, args.objects, args.large_objects)
-            before, began = counts(server.disks), time.monotonic()
+            before, began = [disk.counts() for disk in server.disks], time.monotonic()
             count, failed = len(requests), server.send(requests, clients)
-            used, seconds = counts(server.disks) - before, time.monotonic() - began
+            each, seconds = used_since(before, server.disks), time.monotonic() - began
+            size = count * {"32k": SMALL_BYTES, "32m": LARGE_BYTES}.get(case[-3:], 0)
+        used: Counter[str] = sum(each, Counter())
+        speeds = f"{size / seconds / 1e6:.1f} | {size / max(1, *(it['busy_us'] for it in each)):.1f}"
         totals = used["busy_us"] / 1000, used["seeks"], used["reads"], used["flushes"]
         figures = " | ".join(f"{total / count:.2f}" if count else "-" for total in totals)
-        print(f"| {label} | {case} | {figures} | {count / seconds:.1f} | {failed} |", flush=True)
+        print(f"| {label} | {case} | {figures} | {count / seconds:.1f} | {failed} | {speeds} |", flush=True)
         failures += failed
     return failures
 
@@ -170,13 +194,15 @@ def main() -> int:
     servers = [(product, binary) for product in ("ringfort", "minio") for binary in getattr(args, product)]
     if not servers:
         parser.error("name a server with --ringfort or --minio")
-    if "rebuild" in (args.case or ()) and args.disks < 3:
+    if any("rebuild" in case for case in args.case or ()) and args.disks < 3:
         parser.error("a rebuild needs --disks 3 or more")
-    print("| Server | Case | Disk ms | Seeks | Reads | Flushes | Per second | Failed |\n" + "|---" * 8 + "|")
+    if "rebuild-busy" in (args.case or CASES) and not args.objects:
+        parser.error("the readers of rebuild-busy need --objects")
+    print("| Server | Case | Disk ms | Seeks | Reads | Flushes | Per second | Failed | MB/s | Disks allow |\n" + "|---" * 10 + "|")
     failures = 0
     for product, binary in servers:
         can_rebuild = product == "ringfort" and args.disks >= 3
-        cases = [case for case in CASES if case in (args.case or CASES) and (case != "rebuild" or can_rebuild)]
+        cases = [case for case in CASES if case in (args.case or CASES) and ("rebuild" not in case or can_rebuild)]
         with tempfile.TemporaryDirectory() as scratch, ExitStack() as undo:
             disks = [undo.enter_context(emulated_disk(args.kind)) for _ in range(args.disks)]
             server = Server(product, binary, disks, args.code, Path(scratch))
