@@ -139,6 +139,8 @@ def test_a_large_file_up_and_down(whole, new_bucket, tmp_path):
 def test_memory_under_four_parallel_streams(whole, new_bucket):
     """Fresh processes, so that VmHWM is this test's own peak. Idle first, then four PUTs, then four GETs."""
     for process in whole.processes:
+        # The default follows the machine.
+        process.env = {**process.env, "RINGFORT_BODY_MEMORY_MIB": "256"}
         process.kill()
     whole.ensure_all_running()
     idle = {p.name: round(p.memory()["VmRSS"] / MIB, 1) for p in whole.processes}

@@ -100,7 +100,8 @@ class Crowd:
 @pytest.mark.parametrize(("clients", "size_mib"), [(300, 6), (1000, 2)])
 def test_memory_stays_within_the_limit(clients, size_mib, code):
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
-    cluster = Cluster(gateways=1, settings={**FEW_PARTITIONS, **({"RINGFORT_CODE": code} if code else {})}).start()
+    settings = {**FEW_PARTITIONS, "RINGFORT_BODY_MEMORY_MIB": str(LIMIT_MIB)}
+    cluster = Cluster(gateways=1, settings={**settings, **({"RINGFORT_CODE": code} if code else {})}).start()
     try:
         gateway, crowd = cluster.gateways[0], Crowd(cluster, clients, size_mib * MIB)
         figures = {"clients": clients, "code": code, "idle_mib": gateway.memory()["VmRSS"] // MIB}

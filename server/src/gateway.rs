@@ -5,6 +5,7 @@ use crate::drain::{DrainOptions, Signals};
 use crate::failure::Failure;
 use crate::folder::{self, admin_token, remembered_path};
 use crate::listen::{check_distinct, or_loopback};
+use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
 use crate::settings::gateway::{GatewayFlags, with_gateway_settings, with_nothing_else};
 use crate::settings::minio_variables::MinioVariables;
@@ -219,7 +220,7 @@ impl GatewayProcess {
     ) -> Result<Parts, Failure> {
         let options = ClientOptions {
             has_unencrypted_chunks: self.args.unencrypted_chunks.unwrap_or(false),
-            ..ClientOptions::default()
+            ..MACHINE.client()
         };
         if options.has_unencrypted_chunks {
             tracing::warn!(

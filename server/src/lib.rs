@@ -11,6 +11,7 @@ pub mod folder;
 pub mod gateway;
 pub mod input;
 pub mod listen;
+mod machine;
 pub mod member;
 pub mod metrics;
 pub mod node;

@@ -20,6 +20,7 @@ use crate::failure::Failure;
 use crate::folder::first_secret::FirstSecret;
 use crate::folder::{self, first_key};
 use crate::listen::{self, ReservedListener};
+use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::{StorageSettings, open_node};
@@ -31,7 +32,6 @@ use ringfort_control::layout_store::LayoutStore;
 use ringfort_ring::id::NodeId;
 use ringfort_storage_node::node::{Node, NodeConfig};
 use ringfort_wire::authority::{Authority as CertificateAuthority, fingerprint};
-use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
@@ -234,7 +234,7 @@ impl NodeProcess {
             // The token may have been exchanged since the authority's own file was written.
             bootstrap.hand_out_admin_token(membership.admin_token_hash()?);
         }
-        let connections = Connections::new(data, layouts, environment, ClientOptions::default())?;
+        let connections = Connections::new(data, layouts, environment, MACHINE.client())?;
         let authority = CertificateAuthority::load(data).map_err(Failure::start)?;
         Ok(ClusterNetwork {
             listener,

@@ -14,6 +14,7 @@ pub(crate) use process::{Parts, Process};
 
 use crate::drain::{Signals, drain};
 use crate::failure::Failure;
+use crate::machine::MACHINE;
 use axum::Router;
 use ringfort_control::file::FolderLock;
 use ringfort_wire::task::boxed;
@@ -33,6 +34,8 @@ pub(crate) async fn run<K: ProcessKind>(
         return Ok(ExitCode::SUCCESS);
     }
 
+    tracing::debug!(machine = ?*MACHINE, "the defaults follow the machine");
+    ringfort_wire::buffers::scale_spares(|usual| MACHINE.scale(usual));
     let mut signals = Signals::install()?;
     let (lock, folder) = kind.open_folder(&mut plan).await?;
     // From here on the admin port says what the process waits for, and the other ports turn clients away.

@@ -367,7 +367,7 @@ impl BodyWriter {
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
         let id = self.draw_id(builder.stored_len());
-let id = self.continue_run(id).unwrap_or(id);
+        let id = self.continue_run(id).unwrap_or(id);
         let code = self.coordinator.layout().and_then(|it| code_of(&it, id));
         let outgoing = builder.finish(id, code).await?;
         self.add_chunk(outgoing);

@@ -238,7 +238,7 @@ impl Coordinator {
         let memory = memory::MemoryBudget::new(options.body_memory_bytes);
         let (clients, floor) = (Clients::default(), options.background_floor_bytes_per_s);
         let straggling_chunks = chunks::STRAGGLING_CHUNKS.max(2 * options.chunks_in_flight);
-let straggling_bytes = straggling_chunks * options.chunk_bytes;
+        let straggling_bytes = straggling_chunks * options.chunk_bytes;
         Self {
             inner: Arc::new(Inner {
                 transport,

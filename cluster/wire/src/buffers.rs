@@ -110,6 +110,12 @@ impl AsRef<[u8]> for Buffer {
     }
 }
 
+/// Fits the limits on spare buffers to the machine. `scale` gets each usual limit.
+pub fn scale_spares(scale: impl Fn(usize) -> usize) {
+    SPARES.lock().bytes_max = scale(SPARE_BYTES_MAX);
+    aligned::SPARES.lock().bytes_max = scale(aligned::SPARE_BYTES_MAX);
+}
+
 /// Frees spare buffers that have been unused for a few seconds. Never returns; a process runs it once.
 pub async fn free_unused() {
     loop {

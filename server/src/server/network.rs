@@ -4,6 +4,7 @@
 
 use crate::failure::Failure;
 use crate::listen::{self, ReservedListener};
+use crate::machine::MACHINE;
 use crate::member::{Connections, certify};
 use crate::startup::Process;
 use crate::startup::nodes::ClusterNetwork;
@@ -11,7 +12,6 @@ use ringfort_admin_server::JoinTokens;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::authority::Authority;
-use ringfort_wire::client::ClientOptions;
 use ringfort_wire::foreign::next_caller;
 use ringfort_wire::identity::Identity;
 use std::net::SocketAddr;
@@ -84,12 +84,7 @@ pub(super) async fn open(
         peers: args.peer.clone(),
         // The layout names whoever has joined.
         seeds: Vec::new(),
-        connections: Connections::new(
-            data,
-            layouts,
-            &process.plan.environment,
-            ClientOptions::default(),
-        )?,
+        connections: Connections::new(data, layouts, &process.plan.environment, MACHINE.client())?,
         bootstrap: None,
         authority_sha256: authority.fingerprint(),
         authority: Some(Arc::new(authority)),

@@ -160,7 +160,7 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
             #[serde(skip_serializing_if = "Option::is_none")]
             download_stall_timeout: Option<$crate::settings::DurationArg>,
-            /// The memory for the bodies of all uploads and downloads, in MiB; at least 32 [default: 256]
+            /// The memory for the bodies of all uploads and downloads, in MiB; at least 32 [default: 32 to 1024, by the machine's memory]
             #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
             #[serde(skip_serializing_if = "Option::is_none")]
             body_memory_mib: Option<u32>,

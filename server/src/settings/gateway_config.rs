@@ -4,6 +4,7 @@ use crate::drain::DrainOptions;
 use crate::failure::Failure;
 use crate::listen::s3::check_websites;
 use crate::listen::tls::{self, TlsSettings};
+use crate::machine::MACHINE;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
 use crate::settings::oidc;
@@ -45,6 +46,8 @@ impl GatewayFlags {
             kms: kms::config(self)?,
             oidc_issuers: oidc::issuers(&self.oidc_issuer, &self.oidc_audience)?,
             oidc_audiences: self.oidc_audience.clone(),
+            requests_max: MACHINE.concurrency(defaults.requests_max),
+            connections_max: MACHINE.concurrency(defaults.connections_max),
             ..defaults
         })
     }
@@ -53,10 +56,12 @@ impl GatewayFlags {
     pub(crate) fn coordinator_options(&self) -> Result<CoordinatorOptions, Failure> {
         let mut options = CoordinatorOptions::default();
         match self.body_memory_mib {
-            None => {}
+            None => options.body_memory_bytes = MACHINE.scale(options.body_memory_bytes),
             Some(..32) => return Err(Failure::usage("--body-memory-mib must be at least 32")),
             Some(mib) => options.body_memory_bytes = (mib as usize).saturating_mul(1 << 20),
         }
+        // An upload goes on while a spinning disk syncs its last chunks.
+        options.chunks_in_flight *= (options.body_memory_bytes >> 28).clamp(1, 2);
         match self.background_floor_mib {
             None => {}
             // With less, one of many disks could wait so long for its turn that its repair counts as stalled.

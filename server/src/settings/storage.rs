@@ -2,11 +2,12 @@
 
 use crate::drain::DrainOptions;
 use crate::failure::Failure;
+use crate::machine::MACHINE;
 use crate::settings::DurationArg;
 use clap::Args;
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_engine::{EngineError, EngineOptions};
+use ringfort_engine::EngineError;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{OpenError, OpenNode};
 use ringfort_storage_node::node::{NodeConfig, NodeStartError};
@@ -30,7 +31,7 @@ macro_rules! with_storage_settings {
             #[arg(long, env = "RINGFORT_INDEX_DIR")]
             #[serde(skip_serializing_if = "Option::is_none")]
             index_dir: std::path::PathBuf,
-            /// Memory for each disk's index, beside the system's page cache, in MiB [default: 8]
+            /// Memory for each disk's index, beside the system's page cache, in MiB [default: 1 to 32, by the machine's memory]
             #[arg(long, env = "RINGFORT_INDEX_CACHE_MIB")]
             #[serde(skip_serializing_if = "Option::is_none")]
             index_cache_mib: u16,
@@ -131,7 +132,9 @@ impl StorageSettings {
         cluster: ClusterId,
         disks: Vec<PathBuf>,
     ) -> Result<NodeConfig, Failure> {
-        let mut engine = EngineOptions::default();
+        let mut engine = MACHINE.engine(disks.len());
+        let mut join = self.join()?;
+        join.window_bytes = MACHINE.window_bytes(disks.len());
         match self.disk_reserve_mib {
             Some(mib) => engine.reserve_bytes = mib.saturating_mul(1 << 20),
             None => engine.fits_reserve = true,
@@ -149,7 +152,7 @@ impl StorageSettings {
             max_clock_skew_ms: self.max_clock_skew_ms.unwrap_or(500),
             engine,
             sweep: self.sweep()?,
-            join: self.join()?,
+            join,
             scrub: self.scrub()?,
             garbage: self.garbage()?,
         })
@@ -202,6 +205,7 @@ impl StorageSettings {
                 self.balance_rate_mib,
                 default.balance_bytes_per_s,
             )?,
+            ..default
         })
     }
 

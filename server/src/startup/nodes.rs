@@ -4,6 +4,7 @@ use super::{Parts, Process};
 use crate::failure::Failure;
 use crate::folder::admin_token;
 use crate::listen::ReservedListener;
+use crate::machine::MACHINE;
 use crate::member::join_tokens::{claim_token, is_claimed, join_tokens};
 use crate::member::recovery::{NodeRecovery, raise_after_restores};
 use crate::member::{self, Connections};
@@ -154,7 +155,7 @@ impl ClusterNetwork {
         let Connections { identity, era, .. } = self.connections;
         let options = ServerOptions {
             drain_max: process.plan.drain.timeout,
-            ..ServerOptions::default()
+            ..MACHINE.server(parts.nodes[0].disk_statuses().len())
         };
         let foreign = Arc::clone(&parts.foreign);
         let stops = process.stop_peers.subscribe();

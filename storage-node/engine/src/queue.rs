@@ -333,7 +333,12 @@ mod tests {
     fn only_the_chunks_of_a_running_upload_wait_for_more() {
         let (queue, ms) = (Arc::new(WriteQueue::default()), Duration::from_millis);
         let (entry, first, second) = crate::split(large_chunk(1)).expect("it is short");
-        queue.push(QueuedRecord { entry, first, second, ..record() });
+        queue.push(QueuedRecord {
+            entry,
+            first,
+            second,
+            ..record()
+        });
         let patience = |bytes, due, now| queue.waiting.lock().patience(bytes, due, now);
         let now = Instant::now();
         assert_eq!(patience(1 << 20, now + ms(9), now), None);

@@ -275,7 +275,8 @@ impl State {
 impl Store {
     /// Whether the disk spins. Many virtual disks only say so. A simulation's syncs take no time.
     pub(crate) fn does_seek(&self) -> bool {
-        self.disk.is_rotational() && (self.options.is_driven_by_caller || !self.syncs.rules_out_seeks())
+        self.disk.is_rotational()
+            && (self.options.is_driven_by_caller || !self.syncs.rules_out_seeks())
     }
 
     /// Converts an index failure to the caller's error. Suspected damage is recorded for the next start.

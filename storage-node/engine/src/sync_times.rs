@@ -33,14 +33,18 @@ pub struct SyncTimes {
 
 /// The last syncs of one disk: when each ended, and how long it took.
 #[derive(Debug, Default)]
-pub struct SyncLog { recent: Mutex<VecDeque<(Instant, Duration)>>, quick_in_a_row: AtomicU32 }
+pub struct SyncLog {
+    recent: Mutex<VecDeque<(Instant, Duration)>>,
+    quick_in_a_row: AtomicU32,
+}
 
 impl SyncLog {
     pub fn note(&self, ended: Instant, took: Duration, bytes: u64) {
         let took = took / u32::try_from((bytes / USUAL_COMMIT_BYTES).max(1)).unwrap_or(u32::MAX);
         if !self.rules_out_seeks() {
             let count = self.quick_in_a_row.load(Relaxed) + 1;
-            self.quick_in_a_row.store(if took < QUICK { count } else { 0 }, Relaxed);
+            self.quick_in_a_row
+                .store(if took < QUICK { count } else { 0 }, Relaxed);
         }
         let mut syncs = self.recent.lock();
         if syncs.len() >= REMEMBERED {
@@ -120,7 +124,13 @@ mod tests {
     #[test]
     fn only_a_run_of_quick_syncs_shows_that_a_disk_does_not_seek() {
         let log = SyncLog::default();
-        for (count, ms, expected) in [(11, 1, false), (1, 8, false), (11, 1, false), (1, 1, true), (300, 90, true)] {
+        for (count, ms, expected) in [
+            (11, 1, false),
+            (1, 8, false),
+            (11, 1, false),
+            (1, 1, true),
+            (300, 90, true),
+        ] {
             (0..count).for_each(|_| log.note(Instant::now(), Duration::from_millis(ms), 512));
             assert_eq!(log.rules_out_seeks(), expected);
         }

@@ -15,7 +15,7 @@ const COLD_AFTER: Duration = Duration::from_millis(8);
 #[derive(Debug)]
 pub struct TimeSlice {
     disk: Arc<dyn Disk>,
-does_seek: bool,
+    does_seek: bool,
     ends: Instant,
     /// When the last batch began, and its size.
     batch: Option<(Instant, usize)>,
@@ -33,7 +33,7 @@ impl Engine {
         TimeSlice {
             disk: Arc::clone(&store.disk),
             ends: now(&*store.disk) + store.options.scan_time,
-does_seek: store.does_seek(),
+            does_seek: store.does_seek(),
             batch: None,
         }
     }

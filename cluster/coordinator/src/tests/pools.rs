@@ -103,7 +103,11 @@ async fn consecutive_chunks_of_a_large_body_share_a_partition() {
     writer.push(vec![7; 17 * LEN].into()).await.unwrap();
     let body = writer.finish().await.unwrap();
     let placement = rig.coordinator.layout().unwrap().chunk_placement();
-    let partitions = Vec::from_iter(body.chunks().iter().map(|it| placement.partition_of(it.id.0)));
+    let partitions = Vec::from_iter(
+        body.chunks()
+            .iter()
+            .map(|it| placement.partition_of(it.id.0)),
+    );
     let runs = partitions.chunk_by(PartialEq::eq).map(<[_]>::len);
     assert_eq!(Vec::from_iter(runs), [5]);
 }

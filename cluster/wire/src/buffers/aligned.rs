@@ -12,7 +12,7 @@ use std::ops::{Deref, DerefMut};
 /// The size of a huge page, and the alignment of an [`AlignedBuffer`].
 pub const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Enough for each of 32 busy disks to keep a buffer for a chunk. A new one may have to wait until the kernel has compacted memory.
-const SPARE_BYTES_MAX: usize = 200 << 20;
+pub(super) const SPARE_BYTES_MAX: usize = 200 << 20;
 
 pub(super) static SPARES: Mutex<Spares<MmapMut>> = Mutex::new(Spares::new(SPARE_BYTES_MAX));
 

@@ -86,16 +86,26 @@ impl<M, W> Calls<M, W> {
     }
 
     /// Adds a call, and returns its id, which is never 0.
-    pub(super) fn add(&mut self, disk: Option<DiskId>, request: M, deadline: Instant, waiter: W, now: Instant) -> u64 {
+    pub(super) fn add(
+        &mut self,
+        disk: Option<DiskId>,
+        request: M,
+        deadline: Instant,
+        waiter: W,
+        now: Instant,
+    ) -> u64 {
         self.last_id += 1;
         let queue = self.queues.iter().take_while(|it| it.disk != disk).count();
         if queue == self.queues.len() {
-            self.queues.push(DiskQueue { disk, ..DiskQueue::default() });
+            self.queues.push(DiskQueue {
+                disk,
+                ..DiskQueue::default()
+            });
         }
         self.queues[queue].unsent.push_back(self.last_id);
         let may_wait = self.node_reports_timeouts && self.open.len() < BACKLOG_MAX;
         let call = Call {
-queue,
+            queue,
             deadline,
             began: now,
             idle_timeout: may_wait.then(|| deadline - now),
@@ -247,7 +257,10 @@ mod tests {
     fn four(now: Instant) -> Calls<u64, u64> {
         let mut calls = Calls::new(2, true);
         for n in 1..=4 {
-            assert_eq!(calls.add(None, n, now + Duration::from_secs(10 - n), n, now), n);
+            assert_eq!(
+                calls.add(None, n, now + Duration::from_secs(10 - n), n, now),
+                n
+            );
         }
         calls
     }

@@ -250,9 +250,13 @@ impl Connection {
             body,
             payload,
         };
-        let id = state
-            .calls
-            .add(disk, request, deadline, Waiter { kind, done }, Instant::now());
+        let id = state.calls.add(
+            disk,
+            request,
+            deadline,
+            Waiter { kind, done },
+            Instant::now(),
+        );
         let is_earliest = state.checks_at.is_none_or(|at| deadline < at);
         drop(state);
         shared.writer.notify_one();

@@ -96,8 +96,8 @@ impl Writer {
             lowest_recovered: None,
             free_asked_at: 0,
             has_deferred_chunk: false,
-streamed_at: None,
-quiet_after: QUIET_AFTER,
+            streamed_at: None,
+            quiet_after: QUIET_AFTER,
         }
     }
 
@@ -108,8 +108,11 @@ quiet_after: QUIET_AFTER,
             match self.queue.wait((!is_anchored).then_some(self.quiet_after)) {
                 Wakeup::Work => {
                     if let Some(began) = self.streamed_at {
-                        let most = self.commit_bytes().min(self.store.options.queue_bytes.into());
-                        self.queue.await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
+                        let most = self
+                            .commit_bytes()
+                            .min(self.store.options.queue_bytes.into());
+                        self.queue
+                            .await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
                     }
                     self.step();
                 }

@@ -73,6 +73,7 @@ impl Node {
             balance: limiter(pace.balance_bytes_per_s, usual.balance_bytes_per_s, 1),
             totals: Arc::clone(&self.inner.joins),
             fruitless_passes: Default::default(),
+            window_bytes: pace.window_bytes,
             layouts: self.inner.layout.clone(),
         };
         let scrubber = Scrubber {

@@ -490,10 +490,13 @@ pub fn sweep() -> SweepPace {
     }
 }
 
-/// As in production.
+/// The rates of production. A disk fills several windows.
 #[must_use]
 pub fn join() -> JoinPace {
-    JoinPace::default()
+    JoinPace {
+        window_bytes: 64 << 10,
+        ..JoinPace::default()
+    }
 }
 
 /// Several in a run.

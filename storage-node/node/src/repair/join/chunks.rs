@@ -1,7 +1,7 @@
 //! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A writer
 //! that has stored a chunk on a majority of the old members may still refer to it in a later Accept.
 
-use super::window::{Holder, Stretch, WINDOW_BYTES, Wanted, Window};
+use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Batch, Joiner, PIECE, Source, is_silence};
 use futures_util::future::{FutureExt as _, join_all};
 use ringfort_ring::id::{DiskId, PartitionId};
@@ -12,8 +12,8 @@ use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, RecordName, Sca
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Chunks in one window. Each is held twice while the window is built, and names its owner's key.
-const WINDOW_CHUNKS: usize = WINDOW_BYTES / 1024;
+/// What a chunk takes of a window. It is held twice while the window is built, and names its owner's key.
+const LISTED_BYTES: usize = 1024;
 const NO_ROOM: &str = "this disk has no space for its chunks";
 
 /// The result of fetching one chunk from one holder.
@@ -97,7 +97,7 @@ impl Joiner {
     ) -> Window<ChunkToCopy> {
         // By digest too, so that one holder's wrong description does not condemn the others' copies.
         let mut listed: BTreeMap<(ChunkId, [u8; 32]), ChunkToCopy> = BTreeMap::new();
-        while !cursors.is_empty() && listed.len() < WINDOW_CHUNKS {
+        while !cursors.is_empty() && listed.len() * LISTED_BYTES < self.window_bytes {
             let mut pages = Vec::new();
             for cursor in std::mem::take(cursors) {
                 pages.push(self.list_page(batch, cursor));

@@ -56,6 +56,8 @@ pub struct JoinPace {
     pub repair_bytes_per_s: u64,
     /// Bytes per second that it copies only to rebalance.
     pub balance_bytes_per_s: u64,
+    /// The memory for one disk's window, at about 4,000 rows per MiB. The larger its share of a log, the shorter the gaps between reads.
+    pub window_bytes: usize,
 }
 
 impl Default for JoinPace {
@@ -63,6 +65,7 @@ impl Default for JoinPace {
         Self {
             repair_bytes_per_s: 256 << 20,
             balance_bytes_per_s: 64 << 20,
+            window_bytes: 64 << 20,
         }
     }
 }
@@ -103,6 +106,7 @@ pub(crate) struct Joiner {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) repair: RateLimiter,
     pub(crate) balance: RateLimiter,
+    pub(crate) window_bytes: usize,
     pub(crate) totals: Arc<Mutex<JoinTotals>>,
     /// By disk, since it last finished a partition.
     pub(crate) fruitless_passes: Mutex<BTreeMap<DiskId, u32>>,

@@ -72,7 +72,7 @@ impl Joiner {
                 break;
             };
             consider(batch, &mut cursors, &order, &mut wanted, &mut open);
-            if wanted.is_full() {
+            if wanted.is_full(self.window_bytes) {
                 self.copy(batch, &mut wanted).await;
             }
             if open.len() >= FetchRowsRequest::MAX {

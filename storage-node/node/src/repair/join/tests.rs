@@ -113,6 +113,7 @@ impl Cluster {
             balance: RateLimiter::new(u64::MAX),
             totals: Arc::default(),
             fruitless_passes: Mutex::default(),
+            window_bytes: 256 << 10,
             layouts: self.layouts.subscribe(),
         }
     }

@@ -10,7 +10,9 @@ use ringfort_wire::message::LocateRequest;
 use tokio::sync::Semaphore;
 
 /// Stretches that one holder works on, so that its disk reads on while this one writes.
-const PER_HOLDER: usize = 4;
+const PER_HOLDER: usize = 8;
+/// Each so many bytes of a window allow for [`Wanted::AT_ONCE`] stretches in flight.
+const BYTES_PER_DEPTH: usize = 32 << 20;
 
 impl Joiner {
     /// Empties the window of disk `own`, and returns what no holder has delivered. `copy` returns what is left of a stretch, and
@@ -28,7 +30,8 @@ impl Joiner {
         }
         let positions = join_all(located).await;
         window.sort(positions);
-        let (window, turns) = (Mutex::new(window), Semaphore::new(T::AT_ONCE));
+        let at_once = T::AT_ONCE * (self.window_bytes / BYTES_PER_DEPTH).clamp(1, 4);
+        let (window, turns) = (Mutex::new(window), Semaphore::new(at_once));
         loop {
             let holders = window.lock().next_round();
             if holders.is_empty() {

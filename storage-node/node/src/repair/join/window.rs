@@ -7,9 +7,6 @@ use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_wire::message::RecordName;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The memory for one disk's window: about 250,000 rows. The larger its share of a log, the shorter the gaps between reads.
-pub(super) const WINDOW_BYTES: usize = if cfg!(test) { 256 << 10 } else { 64 << 20 };
-
 /// A disk to copy from.
 pub(in crate::repair) type Holder = (DiskId, NodeId);
 /// Items in the order of a holder's log, each with its index in the window.
@@ -19,8 +16,8 @@ pub(in crate::repair) type Stretch<T> = VecDeque<(usize, T)>;
 pub(in crate::repair) trait Wanted {
     /// How many a holder is given at a time.
     const STRETCH: usize = 1;
-    /// How many stretches are copied at the same time, from all holders.
-    const AT_ONCE: usize = 8;
+    /// How many stretches are copied at the same time, from all holders, with the least memory.
+    const AT_ONCE: usize = 4;
 
     fn name(&self) -> RecordName;
 }
@@ -57,8 +54,8 @@ impl<T: Wanted> Window<T> {
         self.items.push(Some(item));
     }
 
-    pub(in crate::repair) fn is_full(&self) -> bool {
-        self.bytes >= WINDOW_BYTES
+    pub(in crate::repair) fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes >= bytes_max
     }
 
     /// Begins a round, and returns the holders that have anything left to try.

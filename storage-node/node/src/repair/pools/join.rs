@@ -52,7 +52,7 @@ struct ChunkToTake<'p> {
 }
 
 impl Wanted for ChunkToTake<'_> {
-    const AT_ONCE: usize = 2 * REBUILT_AT_ONCE;
+    const AT_ONCE: usize = REBUILT_AT_ONCE;
 
     fn name(&self) -> RecordName {
         RecordName::Chunk(self.leading)
@@ -164,7 +164,7 @@ impl Rebuilder<'_> {
                 };
                 window.push(chunk, INVENTORY_BYTES, vec![holder]);
             }
-            if window.is_full() {
+            if window.is_full(self.joiner.window_bytes) {
                 self.take_window(window, failed).await;
             }
         }
