@@ -135,9 +135,9 @@ findings! {
     DamageSuspected = "damage-suspected", Readable, [Named(&[TierFailing])], "Bring back what the check waits for, and run `ringfort damage check`.";
     /// The damage log cannot be read, or the feature level is below 4.
     DamageUnchecked = "damage-unchecked", Readable, [Any(QUORUM)], "Run `ringfort damage list`, or raise the level.";
-    /// The verification of all versions has stood still for an hour.
+    /// The verification of all versions has stood still for an hour, or takes longer than its period.
     VerificationOverdue = "verification-overdue", Readable, [Named(&[JobStalled]), Any(QUORUM)],
-        "Check that a gateway runs, and read `ringfort jobs --errors`.";
+        "Check that a gateway runs, and read `ringfort jobs --errors`. If it is slow, use `--index-dir` or raise `--verify-interval`.";
 
     /// A process cannot get a generation of a key.
     KmsKeyUnavailable = "kms-key-unavailable", Keys, [Named(&[KmsKeyUnavailable, VaultToken])],
@@ -183,6 +183,8 @@ findings! {
     SweepOverdue = "sweep-overdue", Redundant, [Outage], "Run `ringfort repair`.";
     /// A disk's scrub is late.
     ScrubOverdue = "scrub-overdue", Redundant, [SameSubject(DISK_DEAD)], "Run `ringfort scrub`, and check the node's log.";
+    /// A disk's scrub cannot finish in its period.
+    ScrubTooSlow = "scrub-too-slow", Redundant, [SameSubject(DISK_DEAD)], "Use `--index-dir`, or raise `--background-floor-mib` or `--scrub-interval`.";
     /// A scrub has found damage, and has not repaired it.
     RotUnmended = "rot-unmended", Redundant, [Named(&[VersionsLost])], "Run `ringfort scrub` while all nodes are up.";
     /// A disk takes no writes.
@@ -365,6 +367,8 @@ findings! {
     DisksUnused = "disks-unused", Cluster, [], "Run `ringfort layout apply` with `--use` or `--remove`.";
     /// Less than a tenth of a disk is free, or less than twice its reserve.
     DiskNearlyFull = "disk-nearly-full", Cluster, [], "Free space, or add a disk or a node.";
+    /// A disk may have spun down, so nothing checks that it works.
+    DiskResting = "disk-resting", Cluster, [SameSubject(DISK_DEAD)], "`ringfort scrub` wakes and checks it.";
     /// A disk's fsyncs are slow.
     DiskSlow = "disk-slow", Cluster, [SameSubject(DISK_DEAD)], "Check the device, and what else uses it.";
     /// A process cannot write its log.

@@ -24,6 +24,7 @@ mod garbage;
 mod health;
 mod hedge;
 mod hints;
+mod indexed;
 mod inline_check;
 mod jobs;
 mod key_queue;

@@ -44,7 +44,7 @@ impl Transport for LocalTransport {
     fn send(
         &self,
         node: NodeId,
-        _lane: Lane,
+        lane: Lane,
         request: Request,
         payload: Payload,
         deadline: Duration,
@@ -56,7 +56,7 @@ impl Transport for LocalTransport {
                 return Err(CallError::Unreachable(why));
             };
             // The process itself is a member. Dropping the handler at the deadline is safe by its contract.
-            let handled = service.handle(Peer::Node(node), request, payload);
+            let handled = lane.enter(|| service.handle(Peer::Node(node), request, payload));
             match timeout(deadline, handled).await {
                 Ok(answer) => Ok(answer?),
                 Err(_) => Err(CallError::TimedOut),

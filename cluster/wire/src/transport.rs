@@ -34,9 +34,29 @@ pub enum Lane {
     Repair,
 }
 
+tokio::task_local! {
+    static LANE: Lane;
+}
+
 impl Lane {
     /// All lanes.
     pub const ALL: [Self; 3] = [Self::Metadata, Self::Chunks, Self::Repair];
+
+    /// The lane of the request that is being handed to a [`Service`], or the one that this job's listings use.
+    #[must_use]
+    pub fn current() -> Self {
+        LANE.try_with(|it| *it).unwrap_or(Self::Metadata)
+    }
+
+    /// Makes it the current lane during a call.
+    pub fn enter<T>(self, call: impl FnOnce() -> T) -> T {
+        LANE.sync_scope(self, call)
+    }
+
+    /// Makes it the current lane during some work.
+    pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        LANE.scope(self, work)
+    }
 
     /// Its number on the wire, never reused.
     #[must_use]

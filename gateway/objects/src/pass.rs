@@ -4,6 +4,7 @@ use crate::Objects;
 use ringfort_catalog::{Record, Register};
 use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder, Step, SteppedJob, run_steps};
 use ringfort_wire::task::boxed;
+use ringfort_wire::transport::Lane;
 
 /// What a job supplies for a pass. After a crash or an error, the visits since the last checkpoint are repeated.
 pub trait BucketPass: Sync {
@@ -58,7 +59,11 @@ impl<P: BucketPass> SteppedJob for PassSteps<'_, P> {
     }
 
     async fn step(&self, cursor: &mut Self::Cursor) -> Result<Step, Interrupted> {
-        self.1.visit(cursor).await
+        let lane = match self.should_rest() {
+            true => Lane::Repair,
+            false => Lane::Metadata,
+        };
+        lane.scope(self.1.visit(cursor)).await
     }
 
     async fn save(

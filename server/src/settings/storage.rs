@@ -44,6 +44,10 @@ macro_rules! with_storage_settings {
             /// How often each disk is read back completely (scrubbed) [default: 14d]
             #[arg(long, env = "RINGFORT_SCRUB_INTERVAL")]
             scrub_interval: $crate::settings::DurationArg,
+            /// Leave a disk alone once it has been unused for this long, so that it can spin down; at least 1m [default: never]
+            #[arg(long, env = "RINGFORT_SPIN_DOWN_AFTER")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            spin_down_after: $crate::settings::DurationArg,
             /// How often garbage is collected [default: 10m]
             #[arg(long, env = "RINGFORT_GC_INTERVAL")]
             gc_interval: $crate::settings::DurationArg,
@@ -69,10 +73,10 @@ macro_rules! with_storage_settings {
             /// How many partitions move at a time [default: 512]
             #[arg(long, env = "RINGFORT_MOVES_AT_ONCE")]
             moves_at_once: u16,
-            /// Speed of rebuilding lost replicas, in MiB per second into each node [default: 256]
+            /// Speed of rebuilding lost replicas, in MiB per second into each node [default: 256 for each disk, 512 for an SSD]
             #[arg(long, env = "RINGFORT_REPAIR_RATE_MIB")]
             repair_rate_mib: u64,
-            /// Speed of moves that only balance, in MiB per second into each node [default: 64]
+            /// Speed of moves that only balance, in MiB per second into each node [default: 64 for each disk, 128 for an SSD]
             #[arg(long, env = "RINGFORT_BALANCE_RATE_MIB")]
             balance_rate_mib: u64,
             /// How long new requests are accepted after SIGTERM, while /health/ready is 503 [default: 0s]
@@ -117,6 +121,8 @@ impl StorageSettings {
                 folder.display()
             )));
         }
+        // The last checkpoint must come first.
+        at_least("--spin-down-after", self.spin_down_after, 60, Duration::MAX)?;
         self.conductor()?;
         self.join()?;
         self.sweep()?;
@@ -142,6 +148,7 @@ impl StorageSettings {
         if let Some(mib) = self.index_cache_mib {
             engine.index_cache_bytes = usize::from(mib).saturating_mul(1 << 20);
         }
+        engine.rests_after = self.spin_down_after.map(|it| it.0);
         Ok(NodeConfig {
             id,
             name,
@@ -186,26 +193,16 @@ impl StorageSettings {
 
     /// How much a node's new members copy.
     fn join(&self) -> Result<JoinPace, Failure> {
-        let default = JoinPace::default();
-        let rate = |flag: &str, mib: Option<u64>, default: u64| match mib {
-            None => Ok(default),
+        let rate = |flag: &str, mib: Option<u64>| match mib {
             Some(0) => Err(Failure::usage(format!(
                 "{flag} must be at least 1; `ringfort layout pause` stops moves that only balance"
             ))),
-            Some(mib) => Ok(mib.saturating_mul(1 << 20)),
+            mib => Ok(mib.map(|mib| mib.saturating_mul(1 << 20))),
         };
         Ok(JoinPace {
-            repair_bytes_per_s: rate(
-                "--repair-rate-mib",
-                self.repair_rate_mib,
-                default.repair_bytes_per_s,
-            )?,
-            balance_bytes_per_s: rate(
-                "--balance-rate-mib",
-                self.balance_rate_mib,
-                default.balance_bytes_per_s,
-            )?,
-            ..default
+            repair_bytes_per_s: rate("--repair-rate-mib", self.repair_rate_mib)?,
+            balance_bytes_per_s: rate("--balance-rate-mib", self.balance_rate_mib)?,
+            ..JoinPace::default()
         })
     }
 
@@ -306,6 +303,7 @@ mod tests {
         max-clock-skew-ms = 250
         sweep-interval = '2s'
         scrub-interval = '61s'
+        spin-down-after = '2m'
         gc-interval = '3s'
         tombstone-age = '4s'
         orphan-age = '6s'
@@ -339,8 +337,9 @@ mod tests {
             assert_eq!(node.index_dir, Some("/ssd".into()));
             assert_eq!(node.engine.index_cache_bytes, 5 << 20);
             assert_eq!(node.max_clock_skew_ms, 250);
-            assert_eq!(node.join.repair_bytes_per_s, 2 << 20);
-            assert_eq!(node.join.balance_bytes_per_s, 1 << 20);
+            assert_eq!(node.join.repair_bytes_per_s, Some(2 << 20));
+            assert_eq!(node.join.balance_bytes_per_s, Some(1 << 20));
+            assert_eq!(node.engine.rests_after, Some(Duration::from_secs(120)));
             let garbage = node.garbage;
             let spans = [
                 (node.sweep.every, 2),
@@ -387,6 +386,7 @@ mod tests {
             "balance-rate-mib = 0",
             "sweep-interval = '0s'",
             "scrub-interval = '59s'",
+            "spin-down-after = '59s'",
             "gc-interval = '0s'",
             "tombstone-age = '0s'",
             "orphan-age = '0s'",

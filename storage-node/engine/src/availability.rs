@@ -25,9 +25,28 @@ impl Engine {
         }
     }
 
+    /// Whether the disk spins.
+    #[must_use]
+    pub fn does_seek(&self) -> bool {
+        self.inner.store.does_seek()
+    }
+
+    /// Whether routine jobs must leave the disk alone, so that it can spin down.
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        let after = self.inner.store.options.rests_after;
+        after.is_some_and(|after| self.inner.used_at.lock().elapsed() >= after)
+    }
+
+    /// Notes work that keeps the disk spinning anyway.
+    pub fn note_use(&self) {
+        *self.inner.used_at.lock() = tokio::time::Instant::now();
+    }
+
     /// Advances the disk's watchdog by one tick.
     pub fn tick(&self) {
         let (store, disk) = (&self.inner.store, self.disk_id());
+        store.watchdog.budget.lift(!store.does_seek());
         let changed = store.watchdog.tick(self.inner.queue.is_stalled());
         match changed.map(|condition| condition.reason()) {
             Some(Some(why)) => tracing::error!(%disk, why, "a disk is out of service"),

@@ -6,6 +6,7 @@
 
 pub mod anchor;
 mod availability;
+pub mod budget;
 mod checkpoint;
 pub mod compare;
 pub mod disk;
@@ -94,6 +95,7 @@ struct Inner {
     rows_room: Arc<Semaphore>,
     limits: limits::Limits,
     horizon_found: Timestamp,
+    used_at: Mutex<Instant>,
 }
 
 /// Resolves when a mutation is on stable storage and in the index. Dropping it does not cancel the mutation.
@@ -451,6 +453,11 @@ impl Engine {
             }
         })
         .await
+    }
+
+    /// Makes compaction catch up now, rather than wait until the room is gone.
+    pub fn want_room(&self) {
+        self.inner.reclaimer.want_room();
     }
 
     /// Becomes `Some(why)` when the disk closes for writes.

@@ -5,6 +5,7 @@
 
 use super::types::EngineError;
 use super::{Engine, Inner, stopped};
+use crate::budget::inherit;
 use crate::disk::watchdog::{DiskCondition, in_task};
 use ringfort_wire::blocking::spawn_blocking;
 use std::sync::Arc;
@@ -71,10 +72,10 @@ impl Engine {
         self.check_reads()?;
         let permit = self.acquire(&self.inner.limits.scans).await?;
         let before = self.inner.store.disk.simulated_time();
-        let task = spawn_blocking(move || {
+        let task = spawn_blocking(inherit(move || {
             let _permit = permit;
             scan()
-        });
+        }));
         let scanned = task.await;
         self.pay_simulated_time(before).await;
         scanned.map_err(interrupted)?
@@ -148,10 +149,10 @@ impl Engine {
         if inner.store.options.is_driven_by_caller {
             return run(&inner);
         }
-        let task = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(inherit(move || {
             let _permit = permit;
             run(&inner)
-        });
+        }));
         task.await.map_err(interrupted)?
     }
 

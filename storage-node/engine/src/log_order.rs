@@ -1,11 +1,12 @@
 //! Helps a rebuild to read the log in order: says where records are, and reads neighbours together.
 
-use crate::segment::location::BodyExtent;
+use crate::segment::location::{BodyExtent, Position};
 use crate::{Engine, EngineError, StoredRow};
 use ringfort_wire::message::RecordName;
 
 impl Engine {
-    /// Sort keys that follow the log, for as many of the records as one time slice allows. Zero if only the index would be read.
+    /// Sort keys that follow the log, for as many of the records as one time slice allows. Zero if only the index would be read,
+    /// and for a chunk whose segment is damaged or missing.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -13,9 +14,16 @@ impl Engine {
         let slice = self.time_slice();
         self.blocking(move |inner| {
             let mut positions = Vec::new();
+            let is_sound = |at: &Position| {
+                let state = inner.store.state.read();
+                let segment = state.segments.get(&at.segment);
+                segment.is_some_and(|it| !it.has_rot && !it.is_to_be_left && at.offset < it.end)
+            };
             for record in &records {
                 let at = match record {
-                    RecordName::Chunk(id) => inner.store.chunk(*id)?.map(|it| it.location.position),
+                    RecordName::Chunk(id) => (inner.store.chunk(*id)?)
+                        .map(|it| it.location.position)
+                        .filter(is_sound),
                     RecordName::Row(key) => (inner.store.row_of(key)?)
                         .filter(|row| row.location.payload_len as usize > row.state.len())
                         .map(|row| row.location.position),

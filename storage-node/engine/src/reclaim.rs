@@ -28,8 +28,10 @@ use super::types::{
     CachePolicy, CompactReport, CorruptContent, CorruptRange, EngineError, EngineOptions,
 };
 use crate::disk::Disk;
+use crate::time_slice::now;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,6 +44,8 @@ const REMOVALS_PERCENT: u64 = 5;
 const COPY_AT_ONCE: u64 = 4 << 20;
 /// Copies in flight. A small record takes several times its size in memory, and clients' writes wait behind all of them.
 const COPIES_AT_ONCE_MAX: usize = 1_024;
+/// How many emptied segments may wait for one checkpoint.
+const EMPTIED_MAX: u64 = 8;
 
 /// Where the last step ended.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +75,8 @@ pub(crate) struct Compactor {
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
     level: Mutex<LiveLevel>,
+    /// The segments that only have to be unlinked, each with the last checkpoint that began before it was empty.
+    emptied: Mutex<BTreeMap<u64, u64>>,
 }
 
 /// Copies in flight.
@@ -122,7 +128,12 @@ impl Compactor {
             queue,
             checkpointer,
             cursor: Mutex::new(None),
+            emptied: Mutex::default(),
         }
+    }
+
+    pub(crate) fn want_room(&self) {
+        *self.level.lock() = LiveLevel(0);
     }
 
     /// Runs one step: copies about `max_bytes`, or finishes a segment. Blocks. `drive` runs the writer if it has no thread of its
@@ -133,7 +144,14 @@ impl Compactor {
         drive: &dyn Fn(),
     ) -> Result<CompactReport, EngineError> {
         let mut cursor = self.cursor.lock();
+        let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
+        // The writer's thread has no account.
+        let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
+        if copied > 0 && self.store.does_seek() {
+            let took = now(&*self.store.disk) - began;
+            self.store.watchdog.budget.charge(copied, took);
+        }
         if matches!(done, Err(EngineError::Full)) {
             // Choose again. What was copied is no longer live here, and another segment may have less left to copy.
             *cursor = None;
@@ -153,7 +171,7 @@ impl Compactor {
         drive: &dyn Fn(),
     ) -> Result<CompactReport, EngineError> {
         let mut report = CompactReport::default();
-        let next = cursor.or_else(|| self.choose());
+        let next = cursor.or_else(|| self.next_segment());
         let is_reclaiming = &self.store.counters.is_reclaiming;
         is_reclaiming.store(next.is_some(), Ordering::Relaxed);
         let Some(mut at) = next else {
@@ -201,7 +219,10 @@ impl Compactor {
                     // After a failure, resume from here. Starting over would copy the segment's removals again.
                     let work = CompactionStage::Unlink;
                     *cursor = Some(Cursor { work, ..at });
-                    report.bytes_freed = self.unlink(&segment)?;
+                    let is_indexed = self.note_emptied(at.segment);
+                    if is_indexed || self.choose_before_checkpoint().is_none() {
+                        report.bytes_freed = self.unlink(&segment, is_indexed)?;
+                    }
                 } else {
                     let mut state = self.store.state.write();
                     state.segments.change(at.segment, |it| {
@@ -209,10 +230,42 @@ impl Compactor {
                     });
                 }
                 *cursor = None;
-                report.has_more = self.choose().is_some();
+                report.has_more = self.next_segment().is_some();
             }
         }
         Ok(report)
+    }
+
+    fn next_segment(&self) -> Option<Cursor> {
+        let first = self.emptied.lock().keys().next().copied();
+        let Some(segment) = first else {
+            return self.choose();
+        };
+        let other = self.choose_before_checkpoint();
+        let other = other.filter(|_| !self.note_emptied(segment));
+        other.or(Some(Cursor {
+            segment,
+            links: None,
+            work: CompactionStage::Unlink,
+        }))
+    }
+
+    /// Another segment that can share the checkpoint of the emptied ones, unless their space is needed.
+    fn choose_before_checkpoint(&self) -> Option<Cursor> {
+        let (options, free) = (&self.store.options, self.store.unclaimed_bytes());
+        let room = free.saturating_sub(options.reserve_bytes.saturating_mul(2));
+        let count = self.emptied.lock().len() as u64;
+        let can_wait = count < EMPTIED_MAX && room / EMPTIED_MAX > options.segment_bytes;
+        can_wait.then(|| self.choose())?
+    }
+
+    /// Returns whether the index file knows that the segment is empty.
+    fn note_emptied(&self, number: u64) -> bool {
+        let mut state = self.store.state.write();
+        // Its removals are copied or obsolete, so from the next checkpoint on the file is not reported as missing.
+        state.segments.change(number, |it| it.live_bytes = 0);
+        let mut emptied = self.emptied.lock();
+        *emptied.entry(number).or_insert(state.stamp.number) < state.stored_stamp.number
     }
 
     /// The segment with the most garbage, if it has enough; otherwise the oldest, if it keeps too many removals alive. Skips
@@ -222,7 +275,9 @@ impl Compactor {
         let free = self.store.ask_free_bytes();
         let room = free.saturating_sub(options.left_by_compaction());
         let state = self.store.state.read();
-        let fits = |segment: &SegmentState| segment.live_bytes <= room;
+        let emptied = self.emptied.lock();
+        let fits =
+            |it: &SegmentState| it.live_bytes <= room && !emptied.contains_key(&it.file.number);
         let new_bytes = options.segment_bytes_max(free).min(free / 8);
         let totals = state.segments.totals();
         let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
@@ -363,15 +418,10 @@ impl Compactor {
         })
     }
 
-    fn unlink(&self, segment: &SegmentFile) -> Result<u64, EngineError> {
-        {
-            let mut state = self.store.state.write();
-            state.segments.change(segment.number, |state| {
-                // Its removals are copied or obsolete, so from this checkpoint on the file is not reported as missing.
-                state.live_bytes = 0;
-            });
+    fn unlink(&self, segment: &SegmentFile, is_indexed: bool) -> Result<u64, EngineError> {
+        if !is_indexed {
+            self.checkpointer.run_one()?;
         }
-        self.checkpointer.run_one()?;
         self.store.anchor_past(segment.number)?;
         self.store.update_inventory()?;
         let freed = segment
@@ -386,6 +436,7 @@ impl Compactor {
         removed.map_err(io_failure("unlink a segment"))?;
         // Only now: as long as a rebuild could find the file, removals of its records must stay live.
         self.store.state.write().segments.remove(segment.number);
+        self.emptied.lock().remove(&segment.number);
         self.store.ask_free_bytes();
         Ok(freed)
     }

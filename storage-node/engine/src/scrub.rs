@@ -204,6 +204,10 @@ impl Inner {
                 to: HEADER_LEN,
             });
         }
+        if self.store.does_seek() {
+            let len = max_bytes.min(segment.end.saturating_sub(offset));
+            segment.file.file.prefetch(offset, len.max(1));
+        }
         let is_at_end = self.scan(&segment.file, offset, &segment, max_bytes, &mut piece)?;
         piece.next = match is_at_end {
             Some(offset) => Some(ScrubCursor {

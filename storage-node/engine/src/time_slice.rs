@@ -1,6 +1,7 @@
 //! Bounds a scan by time. A cold index costs a seek for every few entries, so no number of entries is both efficient and safe.
 
 use crate::Engine;
+use crate::budget::Account;
 use crate::disk::Disk;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub struct TimeSlice {
     batch: Option<(Instant, usize)>,
 }
 
-fn now(disk: &dyn Disk) -> Instant {
+pub(crate) fn now(disk: &dyn Disk) -> Instant {
     Instant::now() + disk.simulated_time()
 }
 
@@ -30,9 +31,11 @@ impl Engine {
     #[must_use]
     pub fn time_slice(&self) -> TimeSlice {
         let store = &self.inner.store;
+        // An answer waits only briefly for its turn, so a small share needs small pieces.
+        let percent = Account::current().map_or(100, |(_, percent)| (2 * percent).min(100));
         TimeSlice {
             disk: Arc::clone(&store.disk),
-            ends: now(&*store.disk) + store.options.scan_time,
+            ends: now(&*store.disk) + store.options.scan_time / 100 * percent,
             does_seek: store.does_seek(),
             batch: None,
         }

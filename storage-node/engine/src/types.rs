@@ -239,6 +239,8 @@ pub struct EngineOptions {
     pub awaited_for: Duration,
     /// How long a call may take before the disk counts as hung (default 30 s).
     pub hung_after: Duration,
+    /// How long a disk must be unused before it [rests](crate::Engine::is_resting) (default: it never does).
+    pub rests_after: Option<Duration>,
     /// How long a listing or a scan works before it answers with what it has (default 1 s).
     pub scan_time: Duration,
     /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
@@ -321,6 +323,7 @@ impl Default for EngineOptions {
             removals_at_once: 2_000_000,
             awaited_for: Duration::from_secs(10),
             hung_after: Duration::from_secs(30),
+            rests_after: None,
             scan_time: Duration::from_secs(1),
             is_durable: true,
             is_driven_by_caller: false,

@@ -1,6 +1,7 @@
 //! A storage node: the replicas on its disks, their services, and the jobs that repair them.
 
 pub mod assembly;
+mod budget;
 mod claim;
 pub mod folders;
 pub mod node;

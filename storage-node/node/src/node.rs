@@ -10,6 +10,8 @@ mod monitor;
 mod progress;
 mod rounds;
 
+pub(crate) use compaction::make_room;
+
 use crate::repair::{
     GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubBoard, ScrubPace, SweepBoard, SweepPace,
     SweepTotals, kept_on,
@@ -312,7 +314,15 @@ impl Node {
     /// The progress and findings of its scrubs.
     #[must_use]
     pub fn scrub_status(&self) -> Vec<DiskScrub> {
-        self.inner.scrubs.lock().status()
+        let every = self.inner.config.scrub.every;
+        let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX);
+        let mut disks = self.inner.scrubs.lock().status();
+        for disk in &mut disks {
+            if let Some(pass) = disk.current.as_ref().filter(|it| it.is_mending) {
+                disk.next_ms = pass.started_ms.saturating_add(every_ms);
+            }
+        }
+        disks
     }
 
     /// Orders a scrub of every open disk.
@@ -340,6 +350,10 @@ impl Node {
 
     pub(crate) fn traces(&self) -> &Mutex<TraceBoard> {
         &self.inner.traces
+    }
+
+    pub(crate) fn coordinator(&self) -> Option<&Arc<Coordinator>> {
+        self.inner.coordinator.get()
     }
 
     pub(crate) fn time_served(&self, request: &Request) -> Option<CallTimer> {

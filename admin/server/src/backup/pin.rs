@@ -12,6 +12,8 @@ use ringfort_wire::message::{PinRequest, PinState, PinStatus};
 use std::collections::BTreeMap;
 
 const FOR_MAX_S: u64 = 30 * 24 * 60 * 60;
+/// Even with a silent node, so many end within the time of the request.
+const COMPACTION_ROUNDS: u32 = 3;
 
 /// The name of a disk that the cluster uses, and its last pin.
 type DiskPin = (String, Result<Option<PinStatus>, String>);
@@ -32,6 +34,12 @@ pub(crate) async fn take(
             "the store has been pinned since {since}: once that copy has ended, run `ringfort backup unpin`"
         );
         return Err(ApiError::new(StatusCode::CONFLICT, "Refused", why));
+    }
+    for _ in 0..COMPACTION_ROUNDS {
+        let disks = ask(&state, PinRequest::MakeRoom).await?;
+        if disks.iter().all(|(_, done)| done.is_ok()) {
+            break;
+        }
     }
     let (at_ms, for_ms) = (state.coordinator.environment().now_ms(), body.for_s * 1000);
     caller.changed("", "PinDisks", "", &body.for_s.to_string());

@@ -177,7 +177,14 @@ fn verification(
     });
     if !is_whole || waited_ms(status, still_ms) < PASS_OVERDUE_MS {
         let why = "The verification of all versions has not finished yet.";
-        return Some((why.to_owned(), None));
+        let running_ms = waited_ms(status, age(pass.running_since_ms).unwrap_or(0));
+        let slow = (is_whole && running_ms > pass.period_ms.max(PASS_OVERDUE_MS)).then(|| {
+            let period = span(pass.period_ms / 1_000);
+            let what = format!("The verification of all versions takes longer than {period}.");
+            let remedy = "Put the indexes on SSDs with --index-dir, or raise --verify-interval.";
+            note(FindingCode::VerificationOverdue, "", what, remedy)
+        });
+        return Some((why.to_owned(), slow));
     }
     let why = pass.error.as_deref().unwrap_or("no gateway works on it");
     let still = span(still_ms / 1_000);
@@ -281,6 +288,17 @@ mod tests {
         check(&status, Unknown, &["verification-overdue"]);
         status.partitions.whole = 3;
         check(&status, Unknown, &[]);
+    }
+
+    #[test]
+    fn a_pass_that_outlasts_its_period_is_a_note() {
+        for (days, notes) in [(6, 0), (8, 1)] {
+            let mut status = on_day(30, 9);
+            let pass = &mut status.damage.get_or_insert_default().verification;
+            pass.running_since_ms = Some(status.at_ms - days * 86_400_000);
+            pass.advanced_ms = Some(status.at_ms);
+            assert_eq!(check(&status, Unknown, &[]).len(), notes);
+        }
     }
 
     #[test]

@@ -9,10 +9,13 @@ use crate::finding::FindingCode;
 use crate::health::{Finding, pieces};
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::{obstacle, unused_disk};
+use ringfort_wire::message::DiskStatus;
 
 /// A scrub that should have begun so long ago is late, in milliseconds. A node looks at its clock once a minute.
 const SCRUB_LATE_MS: u64 = 10 * 60_000;
 const SCRUB_OVERDUE_MS: u64 = 24 * 3_600_000;
+/// How long a scrub may wait for a disk to be used.
+const RESTING_GRACE_MS: u64 = 7 * 24 * 3_600_000;
 const LESS_MARGIN: &str = "Fewer failures are survived than the layout is made for.";
 const UNNOTICED: &str = "Missing or damaged replicas go unnoticed.";
 
@@ -25,6 +28,13 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             .filter_map(|(node, disk)| owed_chunks(node, disk)),
     );
     findings.extend(late_checks(status));
+    findings.extend(slow_scrubs(status).filter(|it| !it.is_problem));
+    for (node, disk) in status.disks().filter(|(_, disk)| is_resting(disk)) {
+        let name = super::disks::name(node, disk);
+        let what = format!("{name} may have spun down, so nothing checks that it works.");
+        let remedy = "`ringfort scrub` wakes and checks it.";
+        findings.push(note(FindingCode::DiskResting, &disk.id, what, remedy));
+    }
 }
 
 pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
@@ -133,7 +143,40 @@ fn late_checks(status: &ClusterStatus) -> Vec<Finding> {
     };
     let sweeps = nodes().filter_map(|node| late_sweep(status, node));
     let scrubs = nodes().flat_map(|node| late_scrubs(status.at_ms, node));
-    sweeps.chain(scrubs).collect()
+    let slow = slow_scrubs(status).filter(|it| it.is_problem);
+    sweeps.chain(scrubs).chain(slow).collect()
+}
+
+fn is_resting(disk: &DiskState) -> bool {
+    disk.recovery.iter().any(|it| it == DiskStatus::RESTING)
+}
+
+/// Passes that will not end before the next is due. One that has taken two periods is a problem.
+fn slow_scrubs(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
+    status.disks().filter_map(|(node, disk)| {
+        let scrub = disk.scrub.as_ref()?;
+        let pass = scrub.current.as_ref().filter(|it| it.is_mending)?;
+        let period_ms = scrub
+            .next_ms
+            .checked_sub(pass.started_ms)
+            .filter(|it| *it > 0)?;
+        let age_ms = status.at_ms.saturating_sub(pass.started_ms);
+        let watched_ms = age_ms.min(node.uptime_s?.saturating_mul(1_000));
+        let percent = (pass.bytes / (pass.bytes_expected / 100).max(1)).min(100);
+        let is_slow = age_ms > period_ms / 100 * (percent + 1);
+        let (name, age) = (super::disks::name(node, disk), span(age_ms / 1_000));
+        let period = span(period_ms / 1_000);
+        let what =
+            format!("{name} is not scrubbed within {period}: {percent} % of its data took {age}.");
+        let remedy = match percent {
+            100 => "Its index takes the time: put that on an SSD with --index-dir.",
+            _ => "Raise --background-floor-mib if clients are active, or else --scrub-interval.",
+        };
+        (is_slow && watched_ms > SCRUB_LATE_MS.max(period_ms / 10)).then(|| Finding {
+            is_problem: watched_ms > SCRUB_OVERDUE_MS && age_ms / 2 > period_ms,
+            ..note(FindingCode::ScrubTooSlow, &disk.id, what, remedy).risking(UNNOTICED)
+        })
+    })
 }
 
 fn late_sweep(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
@@ -175,7 +218,8 @@ fn late_scrubs(at_ms: u64, node: &NodeState) -> Vec<Finding> {
     }
     let now_ms = at_ms.saturating_add_signed(node.watch.clock_ahead_ms.unwrap_or(0));
     let late = scrubs.filter_map(|(disk, scrub)| {
-        let late_ms = now_ms.saturating_sub(scrub.next_ms);
+        let grace_ms = RESTING_GRACE_MS * u64::from(is_resting(disk));
+        let late_ms = now_ms.saturating_sub(scrub.next_ms.saturating_add(grace_ms));
         if scrub.next_ms == 0 || late_ms <= SCRUB_LATE_MS {
             return None;
         }

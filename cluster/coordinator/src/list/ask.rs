@@ -102,19 +102,23 @@ impl Coordinator {
         let mut compared = Box::pin(self.compared_page(bucket, query, list, size, &shards));
         let (hedge, began) = (&self.inner.list_hedge, Instant::now());
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
+        // A job's answer may be waiting for its turn, which says nothing about the disk.
+        let hedges = Lane::current() == Lane::Metadata;
         let page = tokio::select! {
             biased;
             page = &mut compared => match page {
                 Some(page) => page,
                 None => return of_all.await,
             },
-            _permit = hedge.until_late(began, is_congested) => tokio::select! {
+            _permit = hedge.until_late(began, is_congested), if hedges => tokio::select! {
                 biased;
                 Some(page) = &mut compared => page,
                 page = of_all => return page,
             },
         };
-        hedge.note_success(began.elapsed());
+        if hedges {
+            hedge.note_success(began.elapsed());
+        }
         Ok(page)
     }
 

@@ -108,7 +108,7 @@ impl Coordinator {
     }
 
     async fn answer<C: Call>(&self, asked: &NodeRequest, request: C) -> Option<C::Reply> {
-        let reply = self.call(asked.node, Lane::Metadata, request, Bytes::new());
+        let reply = self.call(asked.node, Lane::current(), request, Bytes::new());
         reply.await.ok().map(|(reply, _)| reply)
     }
 

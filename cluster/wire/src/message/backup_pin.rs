@@ -18,6 +18,8 @@ pub enum PinRequest {
     },
     /// End them, and report what they were.
     Release,
+    /// Compact disks with little room for a moment. One that has more to do reports an error.
+    MakeRoom,
 }
 
 impl PinRequest {

@@ -67,6 +67,11 @@ pub struct NodeStatusReply {
     pub disks: Vec<DiskStatus>,
 }
 
+impl DiskStatus {
+    /// A line of `recovery`, since this type cannot gain a field.
+    pub const RESTING: &str = "it is unused, and left alone so that it can spin down";
+}
+
 /// A disk's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {

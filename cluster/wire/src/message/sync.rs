@@ -78,7 +78,8 @@ pub struct FetchedRow {
     pub body_len: u32,
 }
 
-/// Where in a disk's log are these records? The answer only sets the order of a copy, so the disk need not vote.
+/// Where in a disk's log are these records? The disk need not vote. A copy asks on the repair lane, to set its order, and a
+/// verification on the metadata lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocateRequest {
     /// The disk.
@@ -104,6 +105,7 @@ pub enum RecordName {
 /// The answer to a Locate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocateReply {
-    /// A sort key for each record, for as many as the disk found in time. Zero if the record is missing or has no body.
+    /// A sort key for each record, for as many as the disk found in time. Zero if the record is missing or has no body, or
+    /// is a chunk in a damaged segment.
     pub positions: Vec<u64>,
 }

@@ -243,7 +243,7 @@ impl Connection {
                 .handle(self.name.peer(), request, payload)
         };
         // A panic here is reported like one in the future.
-        let handled = catch_unwind(AssertUnwindSafe(handle))
+        let handled = catch_unwind(AssertUnwindSafe(|| self.lane.enter(handle)))
             .unwrap_or_else(|panic| Box::pin(async { resume_unwind(panic) }));
         Ok((name, handled))
     }

@@ -339,7 +339,7 @@ impl PassSteps<'_> {
             return Ok((Step::Done, 0));
         }
         pass.position = Position::Versions(page.next);
-        // It reads one byte of each chunk.
+        // Each chunk counts as one byte.
         Ok((Step::More, page.report.versions.max(page.report.bytes_read)))
     }
 }

@@ -13,10 +13,12 @@ use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
 use ringfort_types::tier::TieredBody;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const CHUNKS_AT_ONCE: usize = 4;
+const LOOKUPS_AT_ONCE: usize = 16 * CHUNKS_AT_ONCE;
 /// A sample of the first chunk of a version is decoded from parity, and one of every so many after it.
 const PARITY_SAMPLE_EVERY: usize = 16;
 
@@ -66,7 +68,7 @@ pub(crate) enum Depth {
     Full,
     /// One byte of each chunk, of k of its fragments, or of each segment in a tier.
     Quick,
-    /// Like `Quick`, but nothing from a tier.
+    /// Like `Quick`, but nothing from a tier, or of chunks that the indexes list.
     Local,
     /// All of the chunk with this id, or with this fragment.
     Chunk(ChunkId),
@@ -208,16 +210,22 @@ impl VersionChecker<'_> {
             chunks.retain(|chunk| chunk.id == id || chunk.id.0 == chunk_of(id.0));
             next = 0;
         }
-        let mut parity_samples = 0;
+        let (mut parity_samples, mut indexed, first) = (0, BTreeSet::new(), next);
         for batch in chunks
             .get(next..)
             .unwrap_or_default()
             .chunks(CHUNKS_AT_ONCE)
         {
+            if self.depth == Depth::Local && (next - first).is_multiple_of(LOOKUPS_AT_ONCE) {
+                let ahead = &chunks[next..chunks.len().min(next + LOOKUPS_AT_ONCE)];
+                indexed = self.coordinator.indexed_chunks(ahead).await;
+            }
             let reads: Vec<_> = batch
                 .iter()
+                .filter(|chunk| !indexed.contains(&chunk.id))
                 .map(|chunk| self.read_chunk(&stored.body, *chunk))
                 .collect();
+            bytes += (batch.len() - reads.len()) as u64;
             bytes += try_join_all(reads).await?.into_iter().sum::<u64>();
             if next.is_multiple_of(PARITY_SAMPLE_EVERY) {
                 match self.coordinator.check_parity(batch[0]).await {
@@ -227,7 +235,8 @@ impl VersionChecker<'_> {
                 }
             }
             next += batch.len();
-            if began.elapsed() >= self.budget {
+            let has_answers = chunks.get(next).is_some_and(|it| indexed.contains(&it.id));
+            if began.elapsed() >= self.budget && !has_answers {
                 break;
             }
         }

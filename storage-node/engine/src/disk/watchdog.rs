@@ -3,6 +3,7 @@
 //! Ages are counted in ticks, not read from a clock, so a process that was suspended does not blame its disks. Nothing is
 //! cancelled: when the calls return, the disk serves again.
 
+use crate::budget::Budget;
 use parking_lot::Mutex;
 use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
 use std::cell::Cell;
@@ -67,6 +68,7 @@ pub struct Watchdog {
     state: Mutex<State>,
     condition: watch::Sender<DiskCondition>,
     offloaded: AtomicUsize,
+    pub(crate) budget: Budget,
 }
 
 #[derive(Debug, Default)]
@@ -95,6 +97,7 @@ impl Watchdog {
             state: Mutex::default(),
             condition: watch::Sender::new(DiskCondition::Responsive),
             offloaded: AtomicUsize::new(0),
+            budget: Budget::default(),
         })
     }
 

@@ -2,9 +2,11 @@
 
 use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
+use crate::budget::{Account, note_queued};
+use crate::time_slice::now;
 use ringfort_wire::file_range::FileRange;
 use std::io::{self, IoSlice};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -20,6 +22,8 @@ struct WatchedFile {
     file: Arc<dyn DiskFile>,
     watchdog: Arc<Watchdog>,
     sync: IoKind,
+    /// Weak, because an open file must not keep its folder locked.
+    disk: Weak<dyn Disk>,
 }
 
 impl WatchedDisk {
@@ -31,6 +35,7 @@ impl WatchedDisk {
         let is_bulk = self.bulk_files.contains(&name);
         Arc::new(WatchedFile {
             file,
+            disk: Arc::downgrade(&self.disk),
             watchdog: Arc::clone(&self.watchdog),
             sync: if is_bulk { IoKind::Bulk } else { IoKind::Other },
         })
@@ -80,6 +85,18 @@ impl Disk for WatchedDisk {
 }
 
 impl WatchedFile {
+    /// Charges a call to the job that makes it, if the disk spins.
+    fn charged<T>(&self, bytes: usize, call: impl FnOnce() -> T) -> T {
+        let disk = Account::current().and_then(|_| self.disk.upgrade());
+        let Some(disk) = disk.filter(|it| it.is_rotational()) else {
+            return call();
+        };
+        let (began, done) = (now(&*disk), call());
+        let took = now(&*disk) - began;
+        self.watchdog.budget.charge(bytes as u64, took);
+        done
+    }
+
     fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
         self.watchdog.watch(IoKind::Other, call)
     }
@@ -87,13 +104,14 @@ impl WatchedFile {
 
 impl DiskFile for WatchedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        let len = into.len();
         if !is_in_task() {
-            let read = || self.file.read_exact_at(offset, into);
+            let read = || self.charged(len, || self.file.read_exact_at(offset, into));
             return self.watchdog.watch(IoKind::Read, read);
         }
-        let (file, mut bytes) = (Arc::clone(&self.file), vec![0; into.len()]);
+        let (file, mut bytes) = (Arc::clone(&self.file), vec![0; len]);
         let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
-        into.copy_from_slice(&self.watchdog.offload(read)??);
+        into.copy_from_slice(&self.charged(len, || self.watchdog.offload(read))??);
         Ok(())
     }
 
@@ -103,7 +121,8 @@ impl DiskFile for WatchedFile {
     }
 
     fn prefetch(&self, offset: u64, len: u64) {
-        let prefetch = || self.file.prefetch(offset, len);
+        note_queued(len);
+        let prefetch = || self.charged(0, || self.file.prefetch(offset, len));
         self.watchdog.watch(IoKind::Read, prefetch);
     }
 
@@ -112,6 +131,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        note_queued(0);
         self.watch(|| self.file.write_all_at(offset, parts))
     }
 
@@ -120,7 +140,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.watchdog.watch(self.sync, || self.file.sync())
+        self.charged(0, || self.watchdog.watch(self.sync, || self.file.sync()))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -8,7 +8,7 @@
 //! The checksums stay in memory, and reach the disk with their blocks' sync. redb overwrites only free blocks, so a torn page of
 //! checksums still has those of all live ones.
 
-use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize};
+use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, is_whole, to_usize, trailer};
 use crate::disk::DiskFile;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -58,6 +58,34 @@ fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Resul
         let again = file.read_exact_at(offset, into);
         again.map_err(|error| damage(format!("offset {offset} of the index: {error}")))
     })
+}
+
+/// Checks the blocks of one page of checksums against what is on the disk, in a file of either format. `None` past its end.
+pub(super) fn is_piece_whole(file: &dyn DiskFile, piece: usize) -> io::Result<Option<bool>> {
+    let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
+    file.read_exact_at(0, &mut magic)?;
+    let (blocks, at, len) = match magic {
+        MAGIC => (blocks_in(file)?, block_at(first), DATA_LEN),
+        _ => (
+            to_usize(file.len()?)? / BLOCK_LEN,
+            (first * BLOCK_LEN) as u64,
+            BLOCK_LEN,
+        ),
+    };
+    if first >= blocks {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; (blocks - first).min(SUMS_PER_PAGE) * len];
+    file.prefetch(at, bytes.len() as u64);
+    file.read_exact_at(at, &mut bytes)?;
+    let mut blocks = (first as u64..).zip(bytes.chunks(len));
+    if magic != MAGIC {
+        return Ok(Some(blocks.all(|(number, it)| is_whole(number, it))));
+    }
+    file.read_exact_at(checksums_at(first), &mut sums)?;
+    Ok(Some(blocks.zip(sums.chunks(4)).all(
+        |((number, it), sum)| trailer(number, it).starts_with(sum) || it == [0; DATA_LEN],
+    )))
 }
 
 impl AlignedFile {

@@ -166,6 +166,8 @@ pub trait Index: Send + Sync + Debug {
     /// Chooses the place and format of later copies, and abandons an unfinished one.
     fn renew_into(&self, place: IndexPlace);
     fn place(&self) -> IndexPlace;
+    /// Whether the blocks in this piece of the file match their checksums, free ones too. `None` past its end.
+    fn is_piece_whole(&self, piece: usize) -> Option<bool>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;
     /// [Prefetches](prefetch) sorted entries, or all of a small index. Blocks.

@@ -55,7 +55,7 @@ impl DatabaseHandle {
             // The entries of a thread that cannot start are read when they are used.
             let threads = Vec::from_iter(entries.chunks(share).flat_map(|entries| {
                 let run = move || entries.iter().try_for_each(|it| touch(snapshot, it));
-                std::thread::Builder::new().spawn_scoped(scope, run)
+                std::thread::Builder::new().spawn_scoped(scope, crate::budget::inherit(run))
             }));
             // One damaged page makes the other threads fail with transient errors.
             let errors = threads.into_iter().filter_map(|it| it.join().ok()?.err());

@@ -143,7 +143,7 @@ pub(super) struct RedbFile {
     pub(super) hold: Arc<FileLease>,
 }
 
-fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
+pub(super) fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
     let crc = crc::append(crc32c::crc32c(&number.to_le_bytes()), data);
     let mut trailer = [0; TRAILER_LEN];
     trailer[..4].copy_from_slice(&crc.to_le_bytes());
@@ -151,7 +151,7 @@ fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
     trailer
 }
 
-fn is_whole(number: u64, block: &[u8]) -> bool {
+pub(super) fn is_whole(number: u64, block: &[u8]) -> bool {
     let (data, said) = block.split_at(DATA_LEN);
     said == trailer(number, data) || block.iter().all(|byte| *byte == 0)
 }

@@ -262,6 +262,14 @@ impl Index for RedbIndex {
         self.place.read().clone()
     }
 
+    fn is_piece_whole(&self, piece: usize) -> Option<bool> {
+        let _writing = self.writing.lock();
+        let file = self.place().folder.open(INDEX_NAME);
+        let checked = file.and_then(|it| super::aligned::is_piece_whole(&*it, piece));
+        // A walk tells whether the error matters.
+        checked.unwrap_or(Some(false))
+    }
+
     fn file_facts(&self) -> Result<(u64, bool), IndexError> {
         let handle = self.handle_to_read()?;
         let len = handle.file_len().map_err(failed("measure its file"))?;

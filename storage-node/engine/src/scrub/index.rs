@@ -5,11 +5,13 @@
 //! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
 //! is in doubt, and is rebuilt from the segments at the next start.
 
+use crate::budget::next_turn;
 use crate::disk::watchdog::in_task;
 use crate::index::digest::{Digest, term};
 use crate::index::facts::TableCounts;
 use crate::index::links::LinkKey;
 use crate::index::lists::{LeafEntry, ListKind, may_hold_garbage};
+use crate::index::prefetch::SMALL_INDEX_BYTES;
 use crate::index::rows::RowTable;
 use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::segment::location::Position;
@@ -251,6 +253,28 @@ impl Drop for RewriteInProgress<'_> {
 }
 
 impl Engine {
+    /// Reads an index on a spinning disk in file order. Returns whether that spares a walk: nothing is wrong or missing, and the
+    /// file is too large to be in memory now.
+    ///
+    /// # Errors
+    /// `Io` if the disk does not respond.
+    pub async fn scan_index_file(&self) -> Result<bool, EngineError> {
+        let (store, mut piece) = (&self.inner.store, 0);
+        let small_bytes = SMALL_INDEX_BYTES.min(64 * store.options.index_cache_bytes as u64);
+        while store.does_seek() && store.index.place().folder.is_rotational() {
+            let check = move |it: &Inner| Ok(it.store.index.is_piece_whole(piece));
+            match self.blocking(check).await? {
+                Some(true) => piece += 1,
+                Some(false) => break,
+                None => {
+                    return Ok(store.gone.is_empty() && (piece * PIECE_BYTES) as u64 > small_bytes);
+                }
+            }
+            next_turn().await;
+        }
+        Ok(false)
+    }
+
     /// Checks the whole index file as it is on disk: block and value checksums, order, counts and sums. Returns a description of
     /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. Meanwhile the file grows by what
     /// checkpoints replace.
@@ -323,6 +347,7 @@ impl Engine {
             })
         };
         while self.blocking(copy_on).await? {
+            next_turn().await;
             throttle(PIECE_BYTES as u64, bytes_per_s).await;
         }
         Ok(())

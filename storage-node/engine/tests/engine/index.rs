@@ -301,3 +301,33 @@ async fn who_reads_notices_no_checkpoint_that_fails() {
     let stats = engine.stats();
     assert_eq!((stats.index_doubt, stats.writes_closed), (None, None));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_in_file_order_takes_few_seeks_and_notices_any_flipped_bit() {
+    const SEEK: std::time::Duration = std::time::Duration::from_millis(8);
+    for is_aligned in [false, true] {
+        let disk = SimulatedDisk::new(1);
+        let engine = ringfort_engine::testing::create(&disk);
+        if is_aligned {
+            engine.upgrade_index(None).await.unwrap();
+        }
+        ringfort_engine::testing::write_rows(&engine, 0..1_000);
+        engine.checkpoint().await.unwrap();
+        assert_eq!(
+            engine.scan_index_file().await,
+            Ok(false),
+            "an SSD is walked"
+        );
+        disk.set_seek_time(SEEK);
+        assert_eq!(engine.scan_index_file().await, Ok(true));
+        assert!(disk.simulated_time() < 8 * SEEK);
+        let last = disk.bytes("index.redb").unwrap().len() as u64 - 1;
+        // In an aligned file: its magic, the first checksum, and two blocks.
+        for at in [0, 4_096, last - 20_000, last] {
+            for is_whole in [false, true] {
+                assert!(disk.flip_bit("index.redb", at, 3));
+                assert_eq!(engine.scan_index_file().await, Ok(is_whole), "{at}");
+            }
+        }
+    }
+}

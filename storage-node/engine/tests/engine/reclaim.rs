@@ -475,3 +475,61 @@ fn a_disk_that_is_95_percent_full_takes_overwrites_and_deletes() {
     let tenths = cost_of_overwrites(95, 150);
     assert!(tenths < 150, "{tenths}");
 }
+
+/// Twenty segments, each of which is three quarters garbage.
+fn mostly_garbage(disk: &SimulatedDisk) -> Engine {
+    let engine = create(disk, options());
+    for number in 0..20 {
+        write(&engine, chunk(chunk_id(number), 1, 4_000)).unwrap();
+        write(
+            &engine,
+            row(&object("filler"), 10 + u64::from(number), 13_000),
+        )
+        .unwrap();
+    }
+    now(engine.checkpoint()).unwrap();
+    engine
+}
+
+#[test]
+fn segments_share_a_checkpoint_and_none_goes_before_it() {
+    let disk = SimulatedDisk::new(1);
+    let engine = mostly_garbage(&disk);
+    let (before, mut freed) = (engine.stats().checkpoints, 0);
+    for _ in 0..60 {
+        freed += u64::from(now(engine.compact_once(10_000)).unwrap().bytes_freed > 0);
+        let (copy, report) = open(&disk.copy_of_synced(), options());
+        assert!(report.missing_segments.is_empty());
+        assert!((0..20).all(|it| read_chunk(&copy, chunk_id(it)) == Some(pattern(1, 4_000))));
+    }
+    let checkpoints = engine.stats().checkpoints - before;
+    assert!(freed >= 18 && checkpoints <= 5, "{freed}, {checkpoints}");
+}
+
+#[test]
+fn a_disk_with_little_room_frees_each_segment_at_once() {
+    let disk = SimulatedDisk::new(1);
+    let engine = mostly_garbage(&disk);
+    disk.set_capacity(Some(disk.used_bytes() + 150_000));
+    assert!(now(engine.compact_once(10_000)).unwrap().bytes_freed > 0);
+}
+
+#[test]
+fn garbage_that_waits_goes_once_room_is_wanted() {
+    let disk = SimulatedDisk::new(1);
+    let options = EngineOptions {
+        segment_bytes: 1 << 20,
+        ..options()
+    };
+    let engine = create(&disk, options);
+    for number in 0..20 {
+        write(&engine, chunk(chunk_id(number), 1, 700_000)).unwrap();
+        write(&engine, chunk(chunk_id(99), 1, 300_000)).unwrap();
+    }
+    assert_eq!(compact_all(&engine), 0);
+    disk.set_capacity(Some(disk.used_bytes() + (3 << 20)));
+    assert_eq!(compact_all(&engine), 0);
+    engine.want_room();
+    compact_all(&engine);
+    assert!(engine.free_bytes_now() > 5 << 20, "{:?}", engine.stats());
+}

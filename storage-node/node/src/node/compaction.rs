@@ -1,22 +1,47 @@
 //! The job that compacts a disk. It yields to clients, unless the disk needs the space.
 
+use crate::budget::routine;
 use crate::replica::DiskReplica;
+use ringfort_coordinator::Coordinator;
+use ringfort_engine::EngineError;
+use ringfort_engine::budget::next_turn;
 use ringfort_jobs::{RateLimiter, report};
 use std::time::Duration;
+use tokio::time::timeout;
 
 const PIECE_BYTES: usize = 16 << 20;
+const RECHECK_EVERY: Duration = Duration::from_millis(100);
 
-pub(super) async fn compact(disk: &DiskReplica, limiter: &RateLimiter) {
+pub(super) async fn compact(disk: &DiskReplica, coordinator: &Coordinator) {
+    let floor = coordinator.background_floor_bytes_per_s();
+    let limiter = RateLimiter::default().yielding_to(coordinator.clients(), floor);
+    routine(coordinator, compact_at(disk, &limiter)).await;
+}
+
+/// Compacts at full speed while most of the disk's spare space is garbage.
+pub(crate) async fn make_room(disk: &DiskReplica) -> Result<(), EngineError> {
+    disk.engine().want_room();
+    while disk.engine().stats().garbage_bytes > room_of(disk)
+        && disk.compact(PIECE_BYTES as u64).await?.has_more
+    {}
+    Ok(())
+}
+
+/// As for the choice of segments, the room to grow ends at twice the reserve.
+fn room_of(disk: &DiskReplica) -> u64 {
+    let kept = disk.engine().reserve_bytes().saturating_mul(2);
+    disk.engine().free_bytes().saturating_sub(kept)
+}
+
+async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
     report::progress(0, None, "bytes freed");
     let unpaced = RateLimiter::default();
     loop {
-        let (engine, stats) = (disk.engine(), disk.engine().stats());
-        // As for the choice of segments, the room to grow ends at twice the reserve.
-        let room = stats
-            .free_bytes
-            .saturating_sub(engine.reserve_bytes().saturating_mul(2));
+        let (stats, room) = (disk.engine().stats(), room_of(disk));
         let limiter = match is_behind(stats.live_bytes + stats.garbage_bytes, room) {
             true => &unpaced,
+            // Clients may use up the room meanwhile.
+            false if timeout(RECHECK_EVERY, next_turn()).await.is_err() => continue,
             false => limiter,
         };
         let piece_bytes = limiter.piece(PIECE_BYTES) as u64;

@@ -58,6 +58,7 @@ async fn build_lists(disk: &DiskReplica) -> Result<(), EngineError> {
     while disk.engine().list_once().await? {
         pieces += 1;
         report::progress(pieces, None, "pieces built");
+        ringfort_engine::budget::next_turn().await;
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())

@@ -8,11 +8,12 @@ use super::compaction::compact;
 use super::index_upkeep::keep_index;
 use super::late_writes::LateWrites;
 use super::rounds::Rounds;
+use crate::budget::routine;
 use crate::claim::claim_disk;
 use crate::repair::{
-    BatchOutcome, Collector, GarbageMemory, GarbageReport, JoinPace, Joiner, LEAVE_GRACE, Leaver,
-    Rebuilder, Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk,
-    judge_unfetchable, sweep_disk,
+    BatchOutcome, Collector, GarbageMemory, GarbageReport, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
+    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, judge_unfetchable,
+    sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -60,17 +61,21 @@ impl Node {
         let id = self.id();
         coordinator.add_reporter(move |report| report.nodes.push(id));
         let jobs = coordinator.jobs().for_node(id);
-        let (pace, usual) = (self.inner.config.join, JoinPace::default());
-        let limiter = |limit, usual, weight| {
-            let floor = coordinator.floor_under(limit, usual).saturating_mul(weight);
-            RateLimiter::new(limit).yielding_to(coordinator.clients(), floor)
+        let (pace, disks) = (self.inner.config.join, &self.inner.disks);
+        let ssds = disks.iter().filter(|it| !it.engine().does_seek());
+        // An SSD counts twice. Only the limits follow the disks: the floors also protect the network.
+        let speed = (disks.slots().len() + ssds.count()) as u64;
+        let limiter = |given: Option<u64>, per_disk: u64, weight| {
+            let floor = coordinator.floor_under(given.unwrap_or(per_disk), per_disk);
+            RateLimiter::new(given.unwrap_or(per_disk * speed))
+                .yielding_to(coordinator.clients(), floor.saturating_mul(weight))
         };
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
             // Durability outranks latency.
-            repair: limiter(pace.repair_bytes_per_s, usual.repair_bytes_per_s, 2),
-            balance: limiter(pace.balance_bytes_per_s, usual.balance_bytes_per_s, 1),
+            repair: limiter(pace.repair_bytes_per_s, 256 << 20, 2),
+            balance: limiter(pace.balance_bytes_per_s, 64 << 20, 1),
             totals: Arc::clone(&self.inner.joins),
             fruitless_passes: Default::default(),
             window_bytes: pace.window_bytes,
@@ -80,6 +85,7 @@ impl Node {
             coordinator: Arc::clone(&coordinator),
             environment: self.inner.environment.clone(),
             pace: self.inner.config.scrub,
+            hurries: self.inner.config.engine.rests_after.is_some(),
             board: &self.inner.scrubs,
             ordered: &self.inner.scrub_ordered,
             turn: tokio::sync::Mutex::default(),
@@ -129,10 +135,7 @@ impl Node {
         let taken = Notify::new();
         let has_index_dir = self.inner.config.index_dir.is_some();
         let coordinator = &joiner.coordinator;
-        let compaction = RateLimiter::default().yielding_to(
-            coordinator.clients(),
-            coordinator.background_floor_bytes_per_s(),
-        );
+        let upkeep = || keep_index(disk, self.inner.layout.clone(), has_index_dir);
         tokio::join!(
             jobs.supervise("claim-disk", || async {
                 claim_disk(self, disk, transport, self.inner.layout.clone()).await;
@@ -141,14 +144,10 @@ impl Node {
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
             jobs.supervise("fetch-chunks", || self.fetch_missing(disk, joiner)),
-            jobs.supervise("scrub", || scrubber.run(disk)),
+            jobs.supervise("scrub", || routine(coordinator, scrubber.run(disk))),
             jobs.supervise("rebuild-fragments", || self.rebuild(disk, joiner)),
-            jobs.supervise("compact", || compact(disk, &compaction)),
-            jobs.supervise("build-index", || keep_index(
-                disk,
-                self.inner.layout.clone(),
-                has_index_dir
-            )),
+            jobs.supervise("compact", || compact(disk, coordinator)),
+            jobs.supervise("build-index", || routine(coordinator, upkeep())),
             jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),
         );
     }
@@ -427,11 +426,16 @@ impl Node {
             };
             report::progress(0, None, "rows and chunks examined");
             let mut whole = GarbageReport::default();
-            for disk in self.disks_of_round(&rounds) {
+            let mut disks = self.disks_of_round(&rounds);
+            disks.retain(|disk| !disk.engine().is_resting());
+            for disk in disks {
                 let mut memory = memories.remove(&disk.id()).unwrap_or_default();
                 let layout = Arc::clone(&layout);
                 rounds.begin(disk.id(), async move {
-                    let pass = Box::pin(collect_disk(collector, &mut memory, &disk, &layout));
+                    let pass = routine(
+                        &collector.coordinator,
+                        collect_disk(collector, &mut memory, &disk, &layout),
+                    );
                     let report = disk.engine().while_available(pass).await;
                     report.map(|report| (memory, report)).unwrap_or_default()
                 });

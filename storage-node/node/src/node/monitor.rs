@@ -52,9 +52,11 @@ impl Node {
             idle = if before == commits {
                 idle % IDLE_PROBES + 1
             } else {
+                disk.engine().note_use();
                 0
             };
-            if let Err(error) = disk.engine().probe(idle == IDLE_PROBES).await {
+            let writes = idle == IDLE_PROBES && !disk.engine().is_resting();
+            if let Err(error) = disk.engine().probe(writes).await {
                 // A disk that is closed, full or missing is reported as such.
                 tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
                 report::error(format_args!("{}: {error}", disk.label()));

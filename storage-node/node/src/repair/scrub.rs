@@ -88,6 +88,8 @@ pub(crate) struct Scrubber<'a> {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) environment: Environment,
     pub(crate) pace: ScrubPace,
+    /// Whether scheduled passes end as soon as they can, so that the disks can spin down.
+    pub(crate) hurries: bool,
     pub(crate) board: &'a Mutex<ScrubBoard>,
     /// Notified when a pass is ordered.
     pub(crate) ordered: &'a Notify,
@@ -119,7 +121,11 @@ impl Scrubber<'_> {
                 judged_at = Instant::now();
             }
             let ordered = self.ordered.notified();
-            let next = self.board.lock().next(disk.id(), self.environment.now_ms());
+            let rests = disk.engine().is_resting() && !self.board.lock().has_order(disk.id());
+            let next = match rests {
+                true => NextAction::Wait(LOOK_AT_DAMAGE_MS),
+                false => self.board.lock().next(disk.id(), self.environment.now_ms()),
+            };
             match next {
                 NextAction::Run(under_way) => {
                     left = self.scrub_disk(disk, *under_way).await;
@@ -165,7 +171,7 @@ impl Scrubber<'_> {
         };
         let scheduled_rate = own_rate(&self.pace, disk.engine().bytes_from(ScrubCursor::default()));
         let rate = match under_way.bytes_per_s {
-            0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
+            0 if under_way.pass.is_ordered || self.hurries => self.pace.bytes_per_s_max,
             0 => scheduled_rate,
             ordered => ordered,
         };
@@ -272,11 +278,14 @@ impl Pass<'_> {
         if self.read_segments().await? == PassEnd::Superseded {
             return Ok(PassEnd::Superseded);
         }
-        // Records in segments whose file is gone, if there are any.
-        let lost = self.engine().live_in(Vec::new()).await?;
-        self.found(lost).await?;
+        let is_scanned = self.engine().scan_index_file().await?;
+        if !is_scanned {
+            // Records in segments whose file is gone, if there are any.
+            let lost = self.engine().live_in(Vec::new()).await?;
+            self.found(lost).await?;
+        }
         self.check_anchor().await?;
-        let doubt = self.read_index().await?;
+        let doubt = self.read_index(is_scanned).await?;
         let mut pinned = 0;
         if self.is_mending() {
             self.await_mended().await?;
@@ -310,6 +319,8 @@ impl Pass<'_> {
 
     /// Waits until this many bytes are within the pass's pace.
     async fn pace(&self, bytes: u64) {
+        self.engine().note_use();
+        ringfort_engine::budget::next_turn().await;
         self.limiter
             .take(usize::try_from(bytes).unwrap_or(usize::MAX))
             .await;
@@ -330,7 +341,11 @@ impl Pass<'_> {
             if self.scrubber.board.lock().has_order(self.id) {
                 return Ok(PassEnd::Superseded);
             }
-            let piece_bytes = self.piece_bytes(self.scrubber.pace.piece_bytes);
+            let piece_bytes = match self.engine().does_seek() {
+                // Smaller pieces would spend the budget on seeks.
+                true => self.scrubber.pace.piece_bytes,
+                false => self.piece_bytes(self.scrubber.pace.piece_bytes),
+            };
             let piece = self
                 .engine()
                 .scrub_piece(at, self.under_way.until, piece_bytes);
@@ -422,11 +437,21 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the index, and returns a description of any damage that was not repaired.
-    async fn read_index(&mut self) -> Result<Option<String>, EngineError> {
+    /// Reads the index, and returns a description of any damage that was not repaired. If its file `is_scanned`, the walk
+    /// only adds the sums, at a seek for each page, and ends when clients come.
+    async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
         // Not at the slower rate, because the walk holds a snapshot of the index.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
-        let wrong = self.engine().walk_index(rate).await?;
+        let clients = async {
+            while !self.scrubber.coordinator.clients().are_active() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let wrong = tokio::select! {
+            biased;
+            () = clients, if is_scanned => None,
+            wrong = self.engine().walk_index(rate) => wrong?,
+        };
         let Some(wrong) = wrong else {
             return Ok(None);
         };

@@ -132,6 +132,7 @@ impl DiskReplica {
                 )
             })?;
         self.inner.cache_budget.note_read();
+        self.engine().note_use();
         match read(request.from..end).await {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, Some(data))),
             Ok(None) => Ok((FetchChunkReply::Missing, None)),

@@ -301,9 +301,13 @@ impl DiskReplica {
 
     /// Runs one bounded piece of compaction.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        self.engine()
-            .check_pin(self.inner.environment.now_ms())
-            .await?;
+        /// Backups recur, so a disk keeps room for the next pin for this long.
+        const NEXT_PIN_WITHIN_MS: u64 = 35 * 86_400_000;
+        let now_ms = self.inner.environment.now_ms();
+        let pin = self.engine().check_pin(now_ms).await?;
+        if pin.is_some_and(|it| it.at_ms.abs_diff(now_ms) < NEXT_PIN_WITHIN_MS) {
+            self.engine().want_room();
+        }
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
             // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.
@@ -343,6 +347,9 @@ impl DiskReplica {
     fn recovery_in_words(&self) -> Vec<String> {
         let report = &self.inner.recovery;
         let mut words = Vec::new();
+        if self.engine().is_resting() {
+            words.push(DiskStatus::RESTING.to_owned());
+        }
         if self.inner.start.was_old_copy() {
             words.push(
                 "this was an old copy of the disk: its partitions are being copied again"

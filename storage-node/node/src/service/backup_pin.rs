@@ -1,8 +1,13 @@
 //! Pins all of the node's disks at once.
 
-use crate::node::Node;
+use crate::node::{Node, make_room};
 use futures_util::future::join_all;
+use ringfort_engine::EngineError;
 use ringfort_wire::message::{PinReply, PinRequest};
+use std::time::Duration;
+use tokio::time::timeout;
+
+const COMPACT_FOR: Duration = Duration::from_secs(4);
 
 pub(super) async fn answer(node: &Node, request: PinRequest) -> PinReply {
     let now_ms = node.environment().now_ms();
@@ -18,6 +23,10 @@ pub(super) async fn answer(node: &Node, request: PinRequest) -> PinReply {
                 )
                 .await
                 .map(Some),
+            PinRequest::MakeRoom => match timeout(COMPACT_FOR, make_room(disk)).await {
+                Ok(done) => done.map(|()| None),
+                Err(_) => Err(EngineError::Full),
+            },
             PinRequest::Release => engine.unpin(now_ms).await,
         };
         (disk.id(), pin.map_err(|error| error.to_string()))

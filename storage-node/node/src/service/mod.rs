@@ -11,11 +11,13 @@ mod usage;
 
 pub(crate) use jobs::GatewayReports;
 
+use crate::budget::{percent_of, share_of};
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
 use futures_util::FutureExt as _;
 use ringfort_coordinator::CallTimer;
 use ringfort_engine::CachePolicy;
+use ringfort_engine::budget::{Account, next_turn};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::read_rank;
@@ -32,7 +34,10 @@ use ringfort_wire::message::{
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
+
+/// An answer waits for its turn until the request is this old, which is well within any deadline.
+const HELD_BACK_MAX: Duration = Duration::from_secs(2);
 
 type Answer = Result<(Response, Payload), NodeError>;
 
@@ -43,6 +48,7 @@ impl Service for Node {
             return Box::pin(std::future::ready(Err(refused)));
         }
         let (node, timer) = (self.clone(), self.time_served(&request));
+        let share = share_of(&request).zip(self.coordinator());
         // The future of `answer` is as large as the largest request needs. The frequent ones get small futures of their own.
         let work: BoxFuture<Answer> = match request {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
@@ -51,10 +57,20 @@ impl Service for Node {
             Request::Withdraw(request) => Box::pin(async move { withdraw(&node, &request) }),
             request => Box::pin(async move { answer(&node, &peer, request, payload).await }),
         };
-        match timer {
+        let work: BoxFuture<Answer> = match timer {
             None => work,
             timer => Box::pin(work.inspect(|outcome| CallTimer::end(timer, outcome))),
-        }
+        };
+        let Some((share, by)) = share else {
+            return work;
+        };
+        let latest = Instant::now() + HELD_BACK_MAX;
+        Box::pin(Account::scope(share, percent_of(share, by), async move {
+            let answer = work.await;
+            // What is left of the debt delays the next request.
+            let _ = timeout_at(latest, next_turn()).await;
+            answer
+        }))
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Limits {
     pub rows_per_page: Option<u32>,
     /// Whether the gateways always report busy clients, so that background work runs at its floor and in small pieces.
     pub is_yielding: bool,
+    /// `--spin-down-after`.
+    pub rests_after: Option<std::time::Duration>,
 }
 
 impl Limits {
@@ -30,6 +32,7 @@ impl Limits {
             sweep: settings::sweep(),
             rows_per_page: None,
             is_yielding: false,
+            rests_after: None,
         }
     }
 

@@ -322,7 +322,7 @@ impl Network {
     async fn carry(
         &self,
         (from, to): (NodeId, NodeId),
-        route: &Route,
+        (route, lane): (&Route, Lane),
         mut request: Request,
         payload: Payload,
         deadline: Duration,
@@ -360,7 +360,7 @@ impl Network {
         };
         // A task of its own, as at the server: it ends when it hears that nobody waits, or at the deadline.
         let handled = async move {
-            let handled = service.handle(peer(from), request, payload);
+            let handled = lane.enter(|| service.handle(peer(from), request, payload));
             timeout(deadline, handled).await
         };
         let mut handling = Handling {
@@ -578,7 +578,7 @@ impl Line {
             }
             // As over TCP, a call does not time out while its bytes move.
             network.transmit((from, node), lane, &payload).await;
-            let carried = network.carry((from, node), &route, request, payload, deadline);
+            let carried = network.carry((from, node), (&route, lane), request, payload, deadline);
             let answer = timeout(deadline, carried).await;
             if let Ok(Ok((_, payload))) = &answer {
                 network.transmit((node, from), lane, payload).await;

@@ -434,6 +434,7 @@ impl Settings {
             checkpoint_rows: usize::from(self.scale()) * 150,
             reserve_bytes: self.reserve_bytes,
             index_cache_bytes: usize::from(self.scale()) * (256 << 10),
+            rests_after: self.limits.rests_after,
             is_driven_by_caller: true,
             ..EngineOptions::default()
         };

@@ -4,6 +4,7 @@ mod buckets;
 mod clones;
 mod copies;
 mod damage;
+mod disk_time;
 mod downloads;
 mod extract;
 mod feed;

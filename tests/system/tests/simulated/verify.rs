@@ -12,7 +12,7 @@ use ringfort_tests::clients::client::{Client, Request, create_bucket};
 use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_types::id::{ObjectKey, RowKey};
-use ringfort_types::manifest::KeyState;
+use ringfort_types::manifest::{ChunkRef, KeyState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,8 +58,7 @@ impl Store {
         self.client.insist(request).await.unwrap();
     }
 
-    /// Deletes the last chunk of an object from all replicas.
-    pub(crate) async fn lose_chunk(&self, bucket: &str, key: &str) {
+    pub(crate) async fn chunks(&self, bucket: &str, key: &str) -> Vec<ChunkRef> {
         let (name, coordinator) = (
             BucketName::parse(bucket).unwrap(),
             self.gateway.coordinator(),
@@ -69,8 +68,13 @@ impl Store {
         let row = RowKey::object(bucket.id, ObjectKey::parse(key).unwrap());
         let read = coordinator.read::<KeyState>(bucket, &row, false).await;
         let head = read.unwrap().state.unwrap().head.unwrap();
-        let list = coordinator.body_list(&head.body).await.unwrap();
-        let last = *list.chunks.last().unwrap();
+        coordinator.body_list(&head.body).await.unwrap().chunks
+    }
+
+    /// Deletes the last chunk of an object from all replicas.
+    pub(crate) async fn lose_chunk(&self, bucket: &str, key: &str) {
+        let coordinator = self.gateway.coordinator();
+        let last = self.chunks(bucket, key).await.pop().unwrap();
         coordinator.delete_chunks(vec![last], Duration::ZERO);
         tokio::time::sleep(Duration::from_secs(10)).await;
         coordinator.read_chunk(last, 0..1).await.unwrap_err();

@@ -221,3 +221,43 @@ fn a_wait_fails_if_the_node_that_it_gives_up_comes_back() {
         "a server that lists no ids"
     );
 }
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Whether the finding with this code is a problem, if there is one.
+fn is_problem(status: &ClusterStatus, code: &str) -> Option<bool> {
+    let mut findings = report(status).findings.into_iter();
+    findings.find(|it| it.code == code).map(|it| it.is_problem)
+}
+
+#[test]
+fn a_scrub_that_cannot_end_in_its_period_is_a_note_and_then_a_problem() {
+    for (days, uptime_days, percent, wanted) in [
+        (7, 7, 60, None),
+        (1, 1, 0, None),
+        (7, 7, 40, Some(false)),
+        (15, 15, 100, Some(false)),
+        (29, 29, 90, Some(true)),
+        (29, 0, 90, None),
+    ] {
+        let mut status = healthy();
+        status.nodes[0].uptime_s = Some(uptime_days * 86_400);
+        let scrub = status.nodes[0].disks[0].scrub.get_or_insert_default();
+        let pass = scrub.current.get_or_insert_default();
+        (pass.is_mending, pass.started_ms) = (true, status.at_ms - days * DAY_MS);
+        (pass.bytes, pass.bytes_expected) = (percent << 30, 100 << 30);
+        scrub.next_ms = pass.started_ms + 14 * DAY_MS;
+        assert_eq!(is_problem(&status, "scrub-too-slow"), wanted, "day {days}");
+    }
+}
+
+#[test]
+fn a_resting_disk_may_put_off_its_scrub_for_a_week_only() {
+    for (days, wanted) in [(6, None), (9, Some(true))] {
+        let mut status = healthy();
+        let disk = &mut status.nodes[0].disks[0];
+        disk.recovery = vec![ringfort_wire::message::DiskStatus::RESTING.to_owned()];
+        disk.scrub.get_or_insert_default().next_ms = status.at_ms - days * DAY_MS;
+        assert_eq!(is_problem(&status, "scrub-overdue"), wanted);
+    }
+}

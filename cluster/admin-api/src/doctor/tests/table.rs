@@ -109,6 +109,15 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         MovesStalled => repair(it).moves_idle_s = Some(LONG),
         SweepOverdue => repair(it).unswept_s = LONG,
         ScrubOverdue => disk(it).scrub.get_or_insert_default().next_ms = 1,
+        ScrubTooSlow => {
+            it.nodes.iter_mut().for_each(|it| it.uptime_s = Some(LONG));
+            let scrub = disk(it).scrub.get_or_insert_default();
+            scrub.current.get_or_insert_default().is_mending = true;
+            scrub.next_ms = 60_000;
+        }
+        DiskResting => disk(it)
+            .recovery
+            .push(ringfort_wire::message::DiskStatus::RESTING.into()),
         RotUnmended => {
             let scrub = disk(it).scrub.get_or_insert_default();
             scrub.last.get_or_insert_default().found = 1;

@@ -184,6 +184,7 @@ pub(crate) async fn collect_disk(
         judged: OwnerVerdicts::default(),
     };
     while pass.step().await {
+        ringfort_engine::budget::next_turn().await;
         tokio::time::sleep(collector.pace.pause).await;
     }
     pass.report

@@ -52,10 +52,10 @@ const LISTING_COST_BYTES: u64 = 512 << 10;
 /// How much may be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinPace {
-    /// Bytes per second that a node copies to rebuild replicas.
-    pub repair_bytes_per_s: u64,
+    /// Bytes per second that a node copies to rebuild replicas. By default, that follows its disks.
+    pub repair_bytes_per_s: Option<u64>,
     /// Bytes per second that it copies only to rebalance.
-    pub balance_bytes_per_s: u64,
+    pub balance_bytes_per_s: Option<u64>,
     /// The memory for one disk's window, at about 4,000 rows per MiB. The larger its share of a log, the shorter the gaps between reads.
     pub window_bytes: usize,
 }
@@ -63,8 +63,8 @@ pub struct JoinPace {
 impl Default for JoinPace {
     fn default() -> Self {
         Self {
-            repair_bytes_per_s: 256 << 20,
-            balance_bytes_per_s: 64 << 20,
+            repair_bytes_per_s: None,
+            balance_bytes_per_s: None,
             window_bytes: 64 << 20,
         }
     }
@@ -149,6 +149,7 @@ impl Joiner {
         if all.is_empty() {
             return BatchOutcome::Idle;
         }
+        disk.engine().want_room();
         let (new, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| disk.must_adopt(one));
         let Some(is_repair) = all.iter().map(|one| is_repair(layout, one)).max() else {
             return BatchOutcome::Stuck;

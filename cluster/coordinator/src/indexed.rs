@@ -1,0 +1,57 @@
+//! Finds chunks without a seek for each: in the indexes of their disks. Scrubs read the bytes.
+
+use crate::Coordinator;
+use crate::coded::read::piece_id;
+use crate::destination::code_of;
+use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_ring::slots::Held;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::message::{LocateRequest, RecordName};
+use ringfort_wire::task::boxed;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Coordinator {
+    /// The chunks of which indexes list a copy, or enough fragments. It asks no more disks than that takes, so the others may be
+    /// there too.
+    #[boxed]
+    pub async fn indexed_chunks(&self, chunks: &[ChunkRef]) -> BTreeSet<ChunkId> {
+        let (mut found, mut by_disk) = (BTreeSet::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
+        for chunk in chunks {
+            for (disk, piece) in self.pieces_to_find(chunk.id).unwrap_or_default() {
+                by_disk.entry(disk).or_default().insert(piece, chunk.id);
+                found.insert(chunk.id);
+            }
+        }
+        for ((node, disk), pieces) in by_disk {
+            let records = pieces.keys().copied().map(RecordName::Chunk).collect();
+            let reply = self.ask_node(node, LocateRequest { disk, records }).await;
+            let positions = reply.map(|it| it.positions).unwrap_or_default();
+            for (at, chunk) in pieces.values().enumerate() {
+                if positions.get(at).is_none_or(|it| *it == 0) {
+                    found.remove(chunk);
+                }
+            }
+        }
+        found
+    }
+
+    fn pieces_to_find(&self, id: ChunkId) -> Option<Vec<((NodeId, DiskId), ChunkId)>> {
+        let view = self.view()?;
+        let place = view.place_chunk(id)?;
+        let (slots, code) = (place.slots(), code_of(&view.layout, id));
+        let (mut holders, needed) = (place.recipients(), code.map_or(1, |it| it.k()));
+        holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
+        // During a move, two members may hold the same fragment.
+        let can_ask = view.layout.level >= LocateRequest::LEVEL && !place.rule.is_joint();
+        let holders = holders.get(..needed).filter(|_| can_ask)?;
+        let pieces = holders.iter().map(|(to, node)| {
+            let piece = match code {
+                Some(_) => piece_id(id, Held::Fragment(slots.as_ref()?.index_of(to.disk)?)),
+                None => id,
+            };
+            Some(((*node, to.disk), piece))
+        });
+        pieces.collect()
+    }
+}

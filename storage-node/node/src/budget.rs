@@ -1,0 +1,38 @@
+//! Which work gets how much of a spinning disk's time.
+
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_engine::budget::{Account, Share};
+use ringfort_wire::message::Request;
+use ringfort_wire::transport::Lane;
+
+/// The size of a share now, in percent. It grows with the operator's floor.
+pub(crate) fn percent_of(
+    share: Share,
+    coordinator: &Coordinator,
+) -> Box<dyn Fn() -> u32 + Send + Sync> {
+    let usual = match share {
+        Share::Routine => 10,
+        Share::Repair => 50,
+    };
+    let scaled = usual * coordinator.background_floor_bytes_per_s()
+        / CoordinatorOptions::default().background_floor_bytes_per_s;
+    let percent = u32::try_from(scaled).unwrap_or(100);
+    let clients = coordinator.clients().clone();
+    Box::new(move || if clients.are_active() { percent } else { 100 })
+}
+
+pub(crate) fn routine<F: Future>(by: &Coordinator, job: F) -> impl Future<Output = F::Output> {
+    Account::scope(Share::Routine, percent_of(Share::Routine, by), job)
+}
+
+/// The share that pays for the request which is being handed over. A client may be waiting for any other.
+pub(crate) fn share_of(request: &Request) -> Option<Share> {
+    use Request::*;
+    match (request, Lane::current()) {
+        (List(_) | CompareList(_) | SurveyTombstones(_), Lane::Repair)
+        | (Locate(_), Lane::Metadata) => Some(Share::Routine),
+        (ScanRows(_) | ScanChunks(_) | Locate(_), Lane::Repair)
+        | (FetchRows(_) | FindPieces(_) | FetchChunk(_), Lane::Repair) => Some(Share::Repair),
+        _ => None,
+    }
+}
