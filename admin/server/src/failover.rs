@@ -42,14 +42,10 @@ pub(crate) async fn hand_over(
     PostHandover { body: mut request }: PostHandover,
 ) -> Result<Handover, ApiError> {
     name_paired_site(&state, &mut request).await?;
-    let unlinked = match is_of_site(&request) {
-        true => state.sites.prepare_handover().await?,
-        false => 0,
-    };
-    if unlinked > 0 {
+    if let Some((outcome, why)) = state.sites.prepare_handover(&request).await? {
         return Ok(Handover {
-            outcome: HandoverOutcome::Waiting,
-            why: Some(format!("{unlinked} buckets wait for their link")),
+            outcome,
+            why: Some(why),
             paused_ms: None,
             staying: Vec::new(),
             roles: Vec::new(),

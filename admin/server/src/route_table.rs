@@ -5,10 +5,10 @@ use crate::auth::rule::Rule;
 use crate::caller::{Caller, Client};
 use crate::error::{ApiError, BodyLimit};
 use crate::handler::{BoundHandler, bind};
-use crate::{AdminState, layers};
+use crate::{AdminState, layers, site};
 use axum::error_handling::HandleErrorLayer;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, State};
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
 use axum::{BoxError, Extension, Router};
 use ringfort_admin_api::bucket_restore::BUCKET_RESTORE_TIMEOUT;
 use ringfort_admin_api::endpoint::Endpoint;
@@ -61,6 +61,7 @@ pub(crate) struct Route {
     pub(crate) rule: Rule,
     pub(crate) handler: BoundHandler,
     limits: Limits,
+    is_followed: bool,
 }
 
 #[derive(Default)]
@@ -87,6 +88,7 @@ impl RouteTable {
             rule,
             handler,
             limits: Limits::DEFAULT,
+is_followed: false,
         });
         self
     }
@@ -99,14 +101,26 @@ impl RouteTable {
         self
     }
 
+    /// Says that the route which was added last changes what a paired site follows.
+    pub(crate) fn followed(mut self) -> Self {
+        if let Some(route) = self.0.last_mut() {
+            route.is_followed = true;
+        }
+        self
+    }
+
     pub(crate) fn into_router(self, state: AdminState) -> Router {
         let mut router = Router::new();
         for Route {
             rule,
             handler: (_, paths, mut methods),
             limits,
+            is_followed,
         } in self.0
         {
+            if is_followed {
+                methods = methods.route_layer(map_response_with_state(state.clone(), site::warn));
+            }
             if let Rule::Operator(_) = rule {
                 methods =
                     methods.route_layer(GlobalConcurrencyLimitLayer::new(CONCURRENT_REQUESTS_MAX));

@@ -3,10 +3,13 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
+use axum::extract::State;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::Response;
+use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
-    DeleteSite, GetSite, PostSiteInvitation, PostSiteSync, PutSite, SiteInfo, SiteInvitation,
+    DeleteSite, DeleteSiteSchedule, PutSiteSchedule, SiteRole, GetSite, PostSiteInvitation, PostSiteSync, PutSite, SiteInfo, SiteInvitation,
     SiteStatus,
 };
 use ringfort_site::SiteError;
@@ -67,6 +70,38 @@ pub(crate) async fn remove(
     state.sites.remove().await?;
     caller.changed("", "RemoveSite", "", "");
     Ok(state.sites.status().await?)
+}
+
+pub(crate) async fn set_schedule(state: AdminState, caller: Caller, PutSiteSchedule { body }: PutSiteSchedule) -> Result<SiteStatus, ApiError> {
+    body.check().map_err(ApiError::invalid)?;
+    let (every_seconds, keep) = (body.every_seconds, body.keep);
+    let schedule = ringfort_catalog::SnapshotSchedule { every_seconds, keep };
+    state.catalog.set_site_schedule(Some(schedule)).await?;
+    let value = format!("every {every_seconds} s, keep {keep}");
+    caller.changed("", "PutSiteSchedule", "", &value);
+    Ok(state.sites.status().await?)
+}
+
+pub(crate) async fn end_schedule(state: AdminState, caller: Caller, _: DeleteSiteSchedule) -> Result<SiteStatus, ApiError> {
+    state.catalog.set_site_schedule(None).await?;
+    caller.changed("", "DeleteSiteSchedule", "", "");
+    Ok(state.sites.status().await?)
+}
+
+/// Warns whoever has changed an identity or a bucket at a follower.
+pub(crate) async fn warn(State(state): State<AdminState>, mut response: Response) -> Response {
+    if !response.status().is_success() {
+        return response;
+    }
+    let warning = HeaderValue::from_static(match for_status(&state).await {
+        Ok(Some(site)) if site.role == SiteRole::Following => {
+            "this site follows another, which does not get this change: change users, keys and buckets at the leader"
+        }
+        Ok(_) => return response,
+        Err(_) => "cannot check whether this site follows another: see `ringfort site show`",
+    });
+    response.headers_mut().insert(WARNING_HEADER, warning);
+    response
 }
 
 /// The pairing for the cluster's status, or why it cannot be read now.

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
 /// The default admin port of a server or a gateway.
@@ -145,7 +145,10 @@ impl AdminArgs {
         if let Some(client) = self.client.get() {
             return Ok(AdminClient::clone(client));
         }
-        let client = self.new_client()?;
+        let client = self.new_client()?.warning(|text| {
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| anstream::eprintln!("warning: {}", printable(text)));
+        });
         self.client.get_or_init(|| Box::new(client.clone()));
         Ok(client)
     }

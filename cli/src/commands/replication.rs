@@ -50,28 +50,30 @@ pub(crate) enum ReplicationCommand {
     Compare {
         #[command(flatten)]
         link: LinkArgs,
-        /// Accept what `resync` cannot mend, so that `doctor` no longer reports it
+        /// Accept what `repair` cannot mend, so that `doctor` no longer reports it
         #[arg(long)]
         accept: bool,
     },
     /// Try the keys that keep failing now
+    #[command(hide = true)]
     Retry(LinkArgs),
     /// Go on after `unsafe-recover`, which pauses replication
     Resume(LinkArgs),
     /// Look at every key again, and send what the destination lacks
+    #[command(hide = true)]
     Resync(LinkArgs),
-    /// Create a lost destination or enable its versioning again, and send what it lacks
+    /// Send what the destination lacks, and retry failing keys. A lost destination is set up again
     Repair(LinkArgs),
     /// Stop replicating a bucket. The copy stays
     Delete(LinkArgs),
-    /// At the second site: make a copy read-only, name the way back, and let the primary hand over to it
+    /// At the second site: make a copy read-only, name the way back, and let the leader hand over to it
     Standby(failover::StandbyArgs),
-    /// At the primary: hand over to the other site without losing a write. The same command there switches back
-    #[command(visible_alias = "failback")]
+    /// At the leader: hand over to the other site without losing a write. The same command there switches back
+    #[command(alias = "failback")]
     Failover(failover::SwitchArgs),
-    /// At the second site: take over from a primary that is lost, and show up to when the copy is complete
+    /// At the second site: take over from a leader that is lost, and show up to when the copy is complete
     Promote(failover::SwitchArgs),
-    /// Show which site accepts writes. Exit code 1 if a bucket is deposed, or has two primaries
+    /// Show which site accepts writes. Exit code 1 if a bucket has unsent changes, or two leaders
     Role(failover::RoleArgs),
     /// At a deposed site: list, save, keep or discard what it never sent. Exit code 1 if it only lists something, or fails
     Unsent(unsent::UnsentArgs),
@@ -180,7 +182,7 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
         .call_strict(PostReplicationRule { bucket, body })
         .await?;
     if list.links.is_empty() && !args.admin.json {
-        anstream::println!("the rule is stored, and rests until this site is the primary");
+        anstream::println!("the rule is stored, and rests until this site is the leader");
         return Ok(ExitCode::SUCCESS);
     }
     show(&args.admin, &list)

@@ -2,7 +2,8 @@
 
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::snapshot::schedule::parse_period;
 use crate::commands::quota::{self, Limit};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
@@ -11,10 +12,11 @@ use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::site::{
-    AddSite, DeleteSite, ExistingItems, GetSite, InviteSite, PostSiteInvitation, PostSiteSync,
+    AddSite, DeleteSite, DeleteSiteSchedule, PutSiteSchedule, ExistingItems, GetSite, InviteSite, PostSiteInvitation, PostSiteSync,
     PutSite, SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus,
     SyncSite,
 };
+use ringfort_admin_api::snapshot::SnapshotSchedule;
 use ringfort_wire::task::boxed;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -46,6 +48,20 @@ pub(crate) enum SiteCommand {
         /// Undo the changes that were made at the follower, also revocations
         #[arg(long)]
         overwrite: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Take snapshots of all buckets while this site follows. No key of the leader can stop or delete them. Run it at both sites
+    Schedule {
+        /// The time between two snapshots, such as 15m, 6h or 1d
+        #[arg(long, value_name = "DURATION", value_parser = parse_period, required_unless_present = "off")]
+        every: Option<u64>,
+        /// How many snapshots of each bucket stay, up to 250
+        #[arg(long, value_name = "COUNT", required_unless_present = "off")]
+        keep: Option<u16>,
+        /// End the schedule; its snapshots stay
+        #[arg(long, conflicts_with_all = ["every", "keep"])]
+        off: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -89,7 +105,7 @@ pub(crate) struct AddArgs {
     /// A bucket that does not follow, or the start of such names with * after it. Repeat it for more
     #[arg(long)]
     exclude: Vec<String>,
-    /// Also replicate the deletion of versions for good
+    /// Also replicate the deletion of versions for good. First run `site schedule` at both sites, or a stolen key can erase both
     #[arg(long)]
     version_deletes: bool,
     /// The most that each gateway sends to the other site per second, such as 20MiB [default: none]
@@ -116,11 +132,28 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
             show(&admin, &status)
         }
         SiteCommand::Sync { overwrite, admin } => sync(&admin, &admin.client()?, overwrite).await,
+        SiteCommand::Schedule { every, keep, admin, .. } => {
+            let status = match every.zip(keep) {
+                Some((every_seconds, keep)) => {
+                    let body = SnapshotSchedule { every_seconds, keep };
+                    admin.call_strict(PutSiteSchedule { body }).await?
+                }
+                None => admin.call_strict(DeleteSiteSchedule {}).await?,
+            };
+            admin.print(&status, print_schedule)?;
+            Ok(ExitCode::SUCCESS)
+        }
         SiteCommand::Delete(admin) => {
             let status = admin.call_strict(DeleteSite {}).await?;
             show(&admin, &status)
         }
     }
+}
+
+fn print_schedule(status: &SiteStatus) {
+    let words = status.schedule.map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
+    let words = words.as_deref().unwrap_or("none");
+    anstream::println!("snapshots while this site follows: {words}");
 }
 
 fn invitation(existing: Option<Existing>) -> PostSiteInvitation {
@@ -260,6 +293,7 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
         print_json(status)?;
     } else if let Some(site) = &status.site {
         print_lines(&describe(site));
+print_schedule(status);
         if !site.differences.is_empty() {
             print_table(
                 &["ITEM", "DIFFERENCE"],
@@ -268,6 +302,9 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
         }
         if site.differences_omitted > 0 {
             anstream::println!("and {} more", site.differences_omitted);
+        }
+        for item in &site.replaced {
+            anstream::println!("replaced at the follower: {}", printable(item));
         }
         print_lines(&Vec::from_iter(findings.iter().map(one_line)));
     } else {
@@ -280,11 +317,11 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
 }
 
 fn describe(site: &SiteInfo) -> Vec<String> {
-    let (url, term) = (&site.options.peer_url, site.term);
+    let url = &site.options.peer_url;
     let mut lines = vec![match site.role {
         SiteRole::Invited => return Vec::new(),
-        SiteRole::Leading => format!("this site leads {url}, in term {term}"),
-        SiteRole::Following => format!("this site follows {url}, in term {term}"),
+        SiteRole::Leading => format!("this site leads {url}"),
+        SiteRole::Following => format!("this site follows {url}"),
     }];
     lines.push(match site.compared_ms {
         Some(ms) => format!(

@@ -1,7 +1,7 @@
 //! `ringfort snapshot`: takes, shows, compares and deletes a bucket's snapshots.
 
 mod diff;
-mod schedule;
+pub(super) mod schedule;
 mod show;
 
 use crate::commands::admin_args::AdminArgs;

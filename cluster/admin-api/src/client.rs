@@ -18,6 +18,9 @@ const ANSWER_MAX_BYTES: usize = (5_000 + 300 + 1_500) * (2 * (21 << 10) + 200 * 
 /// For requests that wait for another store, which is retried for up to three minutes.
 pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_mins(5);
 
+/// The header in which a successful response warns its caller.
+pub const WARNING_HEADER: &str = "x-ringfort-warning";
+
 /// Between two tries at a process that is starting.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
@@ -80,6 +83,7 @@ pub struct AdminClient {
     token: String,
     is_secure: bool,
     http: Arc<dyn HttpClient>,
+    warn: fn(&str),
 }
 
 impl std::fmt::Debug for AdminClient {
@@ -115,6 +119,7 @@ impl AdminClient {
             token: token.to_owned(),
             is_secure,
             http: Arc::new(PooledClient::new(None, Proxies::Never)),
+warn: |_| (),
         })
     }
 
@@ -142,6 +147,12 @@ impl AdminClient {
     pub fn through(mut self, http: Arc<dyn HttpClient>) -> Self {
         self.http = http;
         self
+    }
+
+    /// The same client, which passes the server's warnings to `warn`.
+    #[must_use]
+    pub fn warning(self, warn: fn(&str)) -> Self {
+        Self { warn, ..self }
     }
 
     /// Sends a request to its endpoint, and returns the response.
@@ -241,7 +252,12 @@ impl AdminClient {
             body_bytes_max: ANSWER_MAX_BYTES,
         };
         match self.http.send(request, limits).await {
-            Ok(response) => Ok((response.status().as_u16(), response.into_body())),
+            Ok(response) => {
+                if let Some(warning) = response.headers().get(WARNING_HEADER) {
+                    (self.warn)(&String::from_utf8_lossy(warning.as_bytes()));
+                }
+                Ok((response.status().as_u16(), response.into_body()))
+            }
             Err(HttpError::TimedOut) => Err(self.unreachable("timed out")),
             Err(HttpError::Unreachable(why)) => Err(self.unreachable(why)),
             Err(HttpError::Untrusted(why)) => Err(self.untrusted(why)),

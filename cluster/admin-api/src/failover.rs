@@ -128,10 +128,10 @@ impl BucketRoleInfo {
         let peer = self.peer.as_deref().unwrap_or("the other site");
         let mut parts = vec![match self.role {
             BucketRoleKind::Copy => "a copy without a role".to_owned(),
-            BucketRoleKind::Primary => format!("primary in term {}", self.term),
+            BucketRoleKind::Primary => "leader".to_owned(),
             BucketRoleKind::HandingOver => format!("read-only, handing over to {peer}"),
-            BucketRoleKind::Secondary => format!("read-only secondary of {peer}"),
-            BucketRoleKind::Deposed => format!("read-only, DEPOSED by {peer}"),
+            BucketRoleKind::Secondary => format!("read-only follower of {peer}"),
+            BucketRoleKind::Deposed => format!("read-only, because {peer} HAS TAKEN OVER"),
             BucketRoleKind::Retired => format!("read-only, handed over to {peer}"),
         }];
         match (self.complete_before_ms, self.role) {
@@ -146,7 +146,7 @@ impl BucketRoleInfo {
             parts.push("the rules there leave out some changes".to_owned());
         }
         if self.is_contested {
-            parts.push("ANOTHER SITE CLAIMS A LATER TERM".to_owned());
+            parts.push("ANOTHER SITE CLAIMS THE LEAD".to_owned());
         }
         parts.extend(self.unsent.as_ref().map(UnsentCount::sentence));
         format!("{}: {}", self.bucket, parts.join("; "))

@@ -219,9 +219,9 @@ findings! {
         "Run `ringfort replication compare`, copy back what you need, and run `ringfort replication resume`.";
     /// Some keys cannot be sent.
     ReplicationKeysFailing = "replication-keys-failing", RemoteCopy, [],
-        "Remove the causes that `ringfort replication show` names, and run `ringfort replication retry`.";
+        "Remove the causes that `ringfort replication show` names, and run `ringfort replication repair`.";
     /// A check has found that the copy differs.
-    ReplicationIncomplete = "replication-incomplete", RemoteCopy, [], "Run `ringfort replication resync`.";
+    ReplicationIncomplete = "replication-incomplete", RemoteCopy, [], "Run `ringfort replication repair`.";
     /// Events have expired unsent, so deletions may be missing.
     ReplicationGap = "replication-gap", RemoteCopy, [], "Run `ringfort replication compare`, and then repeat it with `--accept`.";
     /// A rule replicates the deletion of versions, but its remote does not allow that.
@@ -237,10 +237,10 @@ findings! {
     ReplicationHandingOver = "replication-handing-over", RemoteCopy, [], "Wait.";
     /// Another site has taken over, and may lack changes that were made here.
     ReplicationUnsent = "replication-unsent", RemoteCopy, [], "List them with `ringfort replication unsent`, then keep or discard them.";
-    /// A bucket is the primary here, but a site for which there is no remote claims a later term.
+    /// A bucket is the leader here, but a site for which there is no remote claims a later term.
     ReplicationTwoPrimaries = "replication-two-primaries", RemoteCopy, [],
         "Choose one, with `ringfort replication standby` or `ringfort replication promote`.";
-    /// A secondary has not heard from its primary for 15 minutes.
+    /// A follower has not heard from its leader for 15 minutes.
     ReplicationPrimarySilent = "replication-primary-silent", RemoteCopy, [],
         "Check the other site. If it is lost, run `ringfort replication promote`.";
     /// This site has agreed to follow another, which has not called yet.
@@ -255,6 +255,10 @@ findings! {
     SiteConflict = "site-conflict", RemoteCopy, [], "Save it, delete it there, and run `ringfort site sync`.";
     /// Something was changed only at the follower.
     SiteChanged = "site-changed", RemoteCopy, [], "Repeat the change at the leading site, or run `ringfort site sync --overwrite`.";
+    /// Both sites had changed the same item, and the leader's change has won.
+    SiteReplaced = "site-replaced", RemoteCopy, [], "Repeat any revocation at the leader. `ringfort site sync --overwrite` ends the note.";
+    /// Deletions reach a follower that has no schedule of snapshots.
+    SiteUnprotected = "site-unprotected", RemoteCopy, [], "Run `ringfort site schedule` at both sites.";
     /// The follower could not apply an identity or a setting.
     SiteRefused = "site-refused", RemoteCopy, [], "Define there what `ringfort site show` says is missing.";
     /// Some buckets no longer follow, but still hold objects.

@@ -2,6 +2,7 @@
 
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
+use crate::snapshot::SnapshotSchedule;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -24,6 +25,14 @@ endpoints! {
     /// Compares both sites now, sends what the follower lacks, and links some buckets. Repeat it while buckets are unlinked.
     pub PostSiteSync: POST "/admin/v1/site/sync",
         body: SyncSite, response: SiteStatus, timeout: REMOTE_TIMEOUT;
+
+    /// Sets the schedule of snapshots for all buckets that follow the other site. That site cannot change it.
+    pub PutSiteSchedule: PUT "/admin/v1/site/schedule",
+        body: SnapshotSchedule, response: SiteStatus;
+
+    /// Ends that schedule. Its snapshots stay.
+    pub DeleteSiteSchedule: DELETE "/admin/v1/site/schedule",
+        response: SiteStatus;
 
     /// Ends the pairing at this site, or withdraws an invitation. Buckets, objects and identities stay.
     pub DeleteSite: DELETE "/admin/v1/site",
@@ -111,6 +120,8 @@ pub struct SiteStatus {
     pub cluster_id: String,
     /// `None`: it is not paired, and has invited nobody.
     pub site: Option<SiteInfo>,
+    /// The schedule of snapshots for the buckets here that follow the other site.
+    pub schedule: Option<SnapshotSchedule>,
 }
 
 /// Which way identities and settings flow.
@@ -156,6 +167,27 @@ pub struct SiteInfo {
     pub differences: Vec<SiteDifference>,
     /// How many further differences there are.
     pub differences_omitted: u64,
+    /// Items that both sites had changed, so that the leader's has replaced the follower's.
+    #[serde(default)]
+    pub replaced: Vec<String>,
+    /// Whether this site takes snapshots while it follows.
+    #[serde(default)]
+    pub has_schedule: bool,
+}
+
+impl SiteInfo {
+    /// What one of the sites lacks, of one bucket or of all, with the remedy.
+    #[must_use]
+    pub fn obstacle(&self, bucket: Option<&str>) -> Option<String> {
+        let is_meant = |item: &str| bucket.is_none_or(|it| item.rsplit('/').next() == Some(it));
+        let mut differences = self.differences.iter();
+        let SiteDifference { kind, name, detail } = differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
+        let remedy = match kind {
+            SiteDifferenceKind::Conflict => "the follower has something else under this name. Remove that".to_owned(),
+            _ => format!("{}. Define what is missing at the site that lacks it", detail.trim_end_matches('.')),
+        };
+        Some(format!("{name} differs between the sites: {remedy}, and run `ringfort site sync` at the leader"))
+    }
 }
 
 /// Why the follower differs. Its layout is on disk.
@@ -175,6 +207,12 @@ pub enum SiteDifferenceKind {
 }
 
 impl SiteDifferenceKind {
+    /// Whether clients would miss something that nobody has changed on purpose.
+    #[must_use]
+    pub const fn stops_switch(self) -> bool {
+        matches!(self, Self::Conflict | Self::Refused)
+    }
+
     /// Whether clients would miss something at the follower.
     #[must_use]
     pub const fn is_problem(self) -> bool {

@@ -14,13 +14,19 @@ use ringfort_types::form::ExtensionTag;
 use std::sync::Arc;
 
 const ROLE: Extension<BucketRole> = Extension::new(ExtensionTag::BUCKET_ROLE);
+/// The date of the last role that a planned switch gave. An older release leaves it behind when the role changes.
+const HANDED_OVER: Extension<u64> = Extension::new(ExtensionTag::optional(141));
+/// For how long after a planned switch clients are told to try again, while their load balancer or name server catches up.
+const SWITCH_GRACE_MS: u64 = 60_000;
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-bucket-role", extensions: [ROLE]);
+ringfort_pins::pin!("catalog-bucket-role", extensions: [ROLE, HANDED_OVER]);
 
+/// The message of a write that a planned switch has refused. A stale bucket can cause it.
+pub const SWITCHING: &str = "Please try again: the bucket is switching to another site.";
 const READ_ONLY: &str = "The bucket is read-only at this site, because another site takes its writes. \
     Use that site's address; `ringfort replication role` names it.";
-const PROMOTED: &str = "The bucket is the primary, so it accepts no replicas. \
+const PROMOTED: &str = "The bucket is the leader, so it accepts no replicas. \
     To replicate into it, first run `ringfort replication failover` or `ringfort replication role --clear` at its site.";
 
 impl Bucket {
@@ -55,6 +61,18 @@ impl Bucket {
         self.is_demoted() && peer == Some(destination)
     }
 
+    /// Whether it is the copy of a bucket at the paired site.
+    #[must_use]
+    pub fn follows_site(&self) -> bool {
+        let peer = self.role.as_ref().and_then(|role| role.peer.as_ref());
+        self.is_demoted() && peer.is_some_and(|it| it.remote == "peer-site")
+    }
+
+    fn is_switching(&self, now_ms: u64) -> bool {
+        let is_recent = |then_ms: u64| then_ms.abs_diff(now_ms) < SWITCH_GRACE_MS;
+        self.role_state() == Some(RoleState::HandingOver) || self.handed_over_ms.is_some_and(is_recent)
+    }
+
     /// Whether lifecycle rules may act. They wait while the bucket may hold the only copy of a change that its successor needs.
     #[must_use]
     pub fn runs_lifecycle(&self) -> bool {
@@ -68,8 +86,8 @@ impl Bucket {
     /// Checks that neither an import nor its role forbids an operation that writes. The role leaves its settings alone.
     ///
     /// # Errors
-    /// `InvalidBucketState`.
-    pub fn check_write(&self, operation: Operation) -> Result<(), S3Error> {
+    /// `InvalidBucketState`; `SlowDown` during a planned switch, and for a minute after it.
+    pub fn check_write(&self, operation: Operation, now_ms: u64) -> Result<(), S3Error> {
         self.check_open()?;
         let why = match operation {
             Operation::Replica(ReplicaOperation::Role) => return Ok(()),
@@ -77,6 +95,9 @@ impl Bucket {
             _ if operation.changes_versions() && !self.accepts_writes() => READ_ONLY,
             _ => return Ok(()),
         };
+        if why == READ_ONLY && self.is_switching(now_ms) {
+            return Err(S3Error::with_message(ErrorCode::SlowDown, SWITCHING));
+        }
         Err(S3Error::with_message(ErrorCode::InvalidBucketState, why))
     }
 }
@@ -86,7 +107,16 @@ impl BucketRecord {
         read_extension(&self.extensions, ROLE, "its role")
     }
 
+    pub(super) fn handed_over_ms(&self) -> Result<Option<u64>, RecordError> {
+        let since_ms = self.role()?.map(|it| it.since_ms);
+        let stored = read_extension(&self.extensions, HANDED_OVER, "its switch")?;
+        Ok(stored.filter(|it| Some(*it) == since_ms))
+    }
+
     pub(super) fn with_role(mut self, role: Option<&BucketRole>) -> Self {
+        let was_fenced = matches!(self.role(), Ok(Some(it)) if it.state == RoleState::HandingOver);
+        let handed_over = role.filter(|it| was_fenced && it.state == RoleState::Secondary);
+        self.extensions.set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
         self.extensions.set(ROLE, role);
         self
     }

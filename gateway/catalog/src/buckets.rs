@@ -319,6 +319,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
             .bytes(ExtensionTag::BUCKET_REPLICAS)
             .is_some(),
         role: record.role().map_err(corrupt)?,
+        handed_over_ms: record.handed_over_ms().map_err(corrupt)?,
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,

@@ -12,6 +12,7 @@ use crate::registers::PreparedWrite;
 use crate::{Bucket, Catalog, CatalogError, SHARDS_MAX, access_keys, quota};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::level::Level;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::BUCKET_PREFIX;
@@ -25,6 +26,8 @@ use std::sync::Arc;
 const IDENTITY_PREFIXES: [&str; 3] = ["account/", "identity/", access_keys::PREFIX];
 /// The id of the bucket that this one follows, and whether it is closed.
 const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
+/// The paired site's settings that this one has refused, as `ringfort-site` writes them.
+const REFUSED: ExtensionTag = ExtensionTag::optional(142);
 const ACCESS_TAGS: [ExtensionTag; 4] = [
     ExtensionTag::ACCESS_LIST,
     ExtensionTag::OBJECT_OWNERSHIP,
@@ -39,8 +42,8 @@ ringfort_pins::pin!("catalog-mirror", types: [BucketAccess], extensions: [LINEAG
 pub struct IdentityRecord {
     /// The account that it belongs to.
     pub account: String,
-    /// Whether it is a key that is switched off.
-    pub is_inactive_key: bool,
+    /// Whether it is a key or a user that is switched off.
+    pub is_disabled: bool,
     /// The record, unsealed.
     pub bytes: Vec<u8>,
 }
@@ -73,11 +76,11 @@ impl IdentityRecord {
     /// `Invalid`, or `Record`.
     pub fn parse(register: &str, mut bytes: Vec<u8>) -> Result<Self, CatalogError> {
         let corrupt = |source| corrupt(register, source);
-        let mut is_inactive_key = false;
+        let mut is_disabled = false;
         let (account, is_in_place) = if let Some(id) = register.strip_prefix(access_keys::PREFIX) {
             let mut key: KeyRecord = record::decode(&bytes).map_err(corrupt)?;
             let mut terms = key.terms().map_err(corrupt)?;
-            is_inactive_key = terms.is_inactive;
+            is_disabled = terms.is_inactive;
             // Each site has its own operators, so the mark is neither sent nor accepted.
             if std::mem::take(&mut terms.is_operator) {
                 key.set_terms(&terms);
@@ -89,7 +92,9 @@ impl IdentityRecord {
             let is_in_place = register.strip_prefix("account/") == Some(account.as_str());
             (account, is_in_place)
         } else if let Some(entity) = Entity::read(register, &bytes) {
-            let (account, place) = entity.map_err(corrupt)?.place();
+            let entity = entity.map_err(corrupt)?;
+            is_disabled = matches!(&entity, Entity::Identity(_, it) if it.is_disabled());
+            let (account, place) = entity.place();
             (account, place == register)
         } else {
             (String::new(), false)
@@ -97,7 +102,7 @@ impl IdentityRecord {
         match is_in_place {
             true => Ok(Self {
                 account,
-                is_inactive_key,
+                is_disabled,
                 bytes,
             }),
             false => Err(CatalogError::Invalid(format!(
@@ -209,6 +214,26 @@ impl Catalog {
         };
         let access = record.access().map_err(|it| corrupt(name.as_str(), it))?;
         Ok(Some((Arc::new(to_bucket(name, &record)?), access)))
+    }
+
+    /// The paired site's settings that the bucket could not take.
+    ///
+    /// # Errors
+    /// As [`Catalog::bucket_fresh`].
+    #[boxed]
+    pub async fn refused_settings(&self, name: &BucketName) -> Result<Option<Vec<u8>>, CatalogError> {
+        let record = self.settled_bucket(name).await?.record;
+        Ok(record.and_then(|it| it.extensions.bytes(REFUSED).map(<[u8]>::to_vec)))
+    }
+
+    /// Replaces them. It keeps none below feature level 5, where some gateways would not know them.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn set_refused_settings(&self, bucket: &Bucket, encoded: Option<Vec<u8>>) -> Result<(), CatalogError> {
+        let encoded = encoded.filter(|_| self.level() >= Some(Level(5)));
+        self.set_setting(bucket, REFUSED, encoded).await
     }
 
     /// Prepares to store an identity, or to remove it. Call [`Catalog::settle_keys`] after the last commit.

@@ -4,13 +4,13 @@
 use crate::Feeds;
 use crate::publisher::{OutboxSnapshot, Publisher};
 use crate::recent::Window;
-use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_catalog::{Bucket, CatalogError, SITE_KEY_ID};
 use ringfort_coordinator::{Seen, VersionChange, VersionEdit};
 use ringfort_ring::class::ClassName;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::event::{Event, EventId, EventKind, EventSource};
+use ringfort_types::event::{Cause, Event, EventId, EventKind, EventSource};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
@@ -49,7 +49,11 @@ impl Feeds {
         if !bucket.has_feed() {
             return None;
         }
-        let (publisher, (operation, source)) = (self.publisher(bucket), actor());
+        let (publisher, (operation, mut source)) = (self.publisher(bucket), actor());
+        // The rules are the leader's, which announces what they do. The mark outlasts a switch.
+        if source.cause == Cause::Lifecycle && bucket.follows_site() {
+            SITE_KEY_ID.clone_into(&mut source.principal);
+        }
         Some(Box::new(Recorder {
             window: publisher.window(),
             publisher,

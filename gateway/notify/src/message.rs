@@ -37,6 +37,10 @@ pub(crate) fn select<'a>(
     let rules = all_rules.filter(|rule| rule.target() == target);
     let rules: Vec<_> = rules.map(|rule| (rule, dialect_of(rule))).collect();
     let selected = events.iter().enumerate().filter_map(|(index, event)| {
+        // The paired site has announced what is done in its name.
+        if event.event.source.principal == ringfort_catalog::SITE_KEY_ID {
+            return None;
+        }
         rules.iter().find_map(|&(rule, dialect)| {
             Some(SelectedEvent {
                 name: rule.select(event, dialect)?,

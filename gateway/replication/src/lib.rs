@@ -24,7 +24,7 @@ mod send;
 mod status;
 
 pub use error::ReplicationError;
-pub use link::gate::{Gate, SITE_REMOTE, site_destination};
+pub use link::gate::{Gate, SITE_REMOTE, SITE_REVISION, site_destination};
 pub use link::remotes::StoredRemote;
 pub use protocol::capability::{Capability, capabilities};
 pub use receive::answer::receive;

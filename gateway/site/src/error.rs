@@ -36,6 +36,12 @@ impl From<ReplicationError> for SiteError {
     }
 }
 
+impl From<serde_json::Error> for SiteError {
+    fn from(error: serde_json::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 impl From<DefinitionError> for SiteError {
     fn from(error: DefinitionError) -> Self {
         match error {

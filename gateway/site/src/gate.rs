@@ -8,7 +8,7 @@ use crate::record::{Pairing, UNPAIRED};
 use crate::{SiteError, Sites};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use ringfort_catalog::Bucket;
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_replication::Gate;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) struct GateState {
 }
 
 impl Gate for Sites {
-    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<(), String>> {
+    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<u64, String>> {
         let passed = async move {
             let pairing = self
                 .fresh_check()
@@ -38,7 +38,7 @@ impl Gate for Sites {
                 && !pairing.report.conflicts.contains(name)
                 && (pairing.is_leading || bucket.role.is_some());
             match is_followed {
-                true => Ok(()),
+                true => Ok(pairing.peer_revision),
                 false => Err(
                     "the other site does not follow this bucket: see `ringfort site show`"
                         .to_owned(),
@@ -47,9 +47,33 @@ impl Gate for Sites {
         };
         passed.boxed()
     }
+
+    fn peer_revision(&self) -> BoxFuture<'_, Result<Option<u64>, CatalogError>> {
+        let known = |it: Pairing| (!it.is_rolled_back).then_some(it.peer_revision);
+        async move { Ok(self.pairing().await?.map_or(Some(0), known)) }.boxed()
+    }
 }
 
 impl Sites {
+    /// Whether this site was rolled back, given a revision that the other has seen here. It remembers a rollback.
+    ///
+    /// # Errors
+    /// If the pairing could not be read or changed.
+    #[boxed]
+    pub async fn detect_rollback(&self, seen: u64) -> Result<bool, SiteError> {
+        let Some(pairing) = self.pairing().await? else {
+            return Ok(false);
+        };
+        if pairing.is_rolled_back || seen <= pairing.revision {
+            return Ok(pairing.is_rolled_back);
+        }
+        let mark = |pairing: &mut Pairing| {
+            pairing.is_rolled_back = true;
+            Ok(true)
+        };
+        self.change(pairing.fingerprint, mark).await
+    }
+
     /// The result of a check that began after the call. If a caller is cancelled during its check, the next one begins another.
     async fn fresh_check(&self) -> Checked {
         let gate = &self.shared.gate;

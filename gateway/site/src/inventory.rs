@@ -38,9 +38,10 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
     Plain,
-    /// A key that is switched off.
+    /// A key or a user that is switched off.
     Inactive,
-    /// A bucket with neither a role nor a link to the other site, or a copy whose versioning was suspended.
+    /// A bucket with neither a role nor a link to the other site, or a copy whose versioning was suspended. Or settings of which some
+    /// are only saved.
     Loose,
     /// A bucket that no longer follows.
     Closed,
@@ -259,7 +260,7 @@ impl Sites {
         name: &str,
     ) -> Result<Option<Found>, SiteError> {
         Ok(self.catalog.identity_record(name).await?.map(|record| {
-            let state = match record.is_inactive_key {
+            let state = match record.is_disabled {
                 _ if record.account == OPERATORS_ACCOUNT => State::Local,
                 true => State::Inactive,
                 false => State::Plain,
@@ -291,7 +292,7 @@ impl Sites {
         };
         let is_loose = (bucket.role.is_none() && !is_linked(&bucket))
             || (bucket.is_demoted() && bucket.versioning != Versioning::Enabled);
-        let state = if bucket.owner == OPERATORS_ACCOUNT || bucket.is_closed() {
+        let mut state = if bucket.owner == OPERATORS_ACCOUNT || bucket.is_closed() {
             State::Local
         } else if access.is_closed {
             State::Closed
@@ -302,7 +303,10 @@ impl Sites {
         };
         let origin = Some(access.origin);
         let (digest, item) = if wants_settings {
-            let settings = self.export_settings(&bucket).await?;
+            let (settings, has_refused) = self.export_settings(&bucket).await?;
+            if has_refused && state == State::Plain {
+                state = State::Loose;
+            }
             (
                 digest(secret, settings.as_bytes()),
                 Item::Settings(settings),

@@ -13,10 +13,12 @@ mod plan;
 mod protocol;
 mod receive;
 mod record;
+mod refused;
 mod send;
 mod settings;
 mod switch;
 mod work;
+mod writable;
 mod write;
 
 pub use error::SiteError;
@@ -49,6 +51,7 @@ struct Shared {
     /// Locked while this process works under the lease.
     holder: tokio::sync::Mutex<LeaseHolder>,
     gate: gate::GateState,
+    writable: tokio::sync::Mutex<writable::WritableCache>,
 }
 
 impl Sites {
@@ -64,6 +67,7 @@ impl Sites {
                 scanned: parking_lot::Mutex::default(),
                 holder: tokio::sync::Mutex::new(holder),
                 gate: gate::GateState::default(),
+writable: tokio::sync::Mutex::default(),
             }),
         }
     }

@@ -3,12 +3,13 @@
 use crate::inventory::{BUCKET, State, bucket_of};
 use crate::job::Task;
 use crate::protocol::{Purpose, remote_of};
-use crate::record::{LEVEL, Pair, Pairing};
+use crate::record::{LEVEL, Pair, Pairing, REPLACED};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{
     AddSite, InviteSite, SiteInfo, SiteInvitation, SiteOptions, SiteRole, SiteStatus,
 };
+use ringfort_admin_api::snapshot::SnapshotSchedule;
 use ringfort_catalog::{
     AllowedAccounts, CatalogError, Definition as _, DefinitionKind as _, LeadingSlash,
 };
@@ -33,14 +34,18 @@ impl Sites {
     /// If its record could not be read.
     #[boxed]
     pub async fn status(&self) -> Result<SiteStatus, SiteError> {
+        let (pairing, schedule) = tokio::try_join!(self.pairing(), self.catalog.site_schedule())?;
         Ok(SiteStatus {
             cluster_id: self.identity().0,
-            site: self.pairing().await?.map(|it| self.describe(it)),
+            site: pairing.map(|it| self.describe(it, schedule.is_some())),
+            schedule: schedule.map(|it| SnapshotSchedule { every_seconds: it.every_seconds, keep: it.keep }),
         })
     }
 
-    fn describe(&self, pairing: Pairing) -> SiteInfo {
-        let (report, now_ms) = (pairing.report, self.now_ms());
+    fn describe(&self, pairing: Pairing, has_schedule: bool) -> SiteInfo {
+        let (mut report, now_ms) = (pairing.report, self.now_ms());
+        let notes = report.differences.extract_if(.., |it| it.name.starts_with(REPLACED));
+        let replaced = notes.map(|it| it.name.replacen(REPLACED, "", 1)).collect();
         let then_ms = report.compared_ms.unwrap_or(pairing.since_ms);
         SiteInfo {
             role: match pairing.is_leading {
@@ -61,6 +66,8 @@ impl Sites {
             identities: report.identities,
             differences: report.differences,
             differences_omitted: report.differences_omitted,
+replaced,
+has_schedule,
         }
     }
 

@@ -1,12 +1,11 @@
 //! Decides what a follower does about each item. Pure.
 //!
 //! It compares three states: the leader's, the follower's, and the one that they last agreed on. Nobody can tell a revocation from a
-//! grant by looking at a policy, so a change at the follower stays until the leader changes the same item.
+//! grant by looking at a policy, so a change at the follower stays until the leader changes the same item. A key or a
+//! user that was disabled or deleted there stays so even then.
 
 use crate::inventory::{BUCKET, Entry, SETTINGS, State};
 use ringfort_admin_api::site::SiteDifferenceKind;
-
-const KEY: &str = "key/";
 
 /// All that is known of one item.
 #[derive(Clone, Copy, Default)]
@@ -56,9 +55,9 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     let state = follower.map(|it| it.state);
     let is_other_bucket = follower.and_then(|it| it.origin) != leader.origin;
     let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
-    let is_revoked_key = name.starts_with(KEY)
+    let is_revoked = matches!(kind_of(name), "key" | "user")
         && agreed.is_some()
-        && follower.is_none_or(|it| it.state == State::Inactive && Some(it.digest) != agreed);
+        && follower.is_none_or(|it| it.state == State::Inactive && Some(it.digest) != agreed && leader.state != State::Inactive);
     if leader.state == State::Unreadable {
         Verdict::Differs(SiteDifferenceKind::Refused)
     } else if state == Some(State::Local) {
@@ -68,22 +67,30 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
         Verdict::Copy
     } else if follower.is_some_and(|it| it.digest == leader.digest) {
         Verdict::Same(leader.digest)
-    } else if !facts.overwrites && (agreed == Some(leader.digest) || is_revoked_key) {
+    } else if !facts.overwrites && (agreed == Some(leader.digest) || is_revoked) {
         Verdict::Differs(SiteDifferenceKind::Changed)
     } else {
         Verdict::Copy
     }
 }
 
+/// Whether copying the leader's item undoes a change of the follower's, without an operator having asked for that.
+pub(crate) fn replaces_change(facts: Facts) -> bool {
+    let own = facts.follower.map(|it| it.digest);
+    // A new bucket has settings before it gets the leader's.
+    let is_changed = own != facts.agreed && (facts.agreed.is_some() || facts.follower.is_some_and(|it| it.origin.is_none()));
+    is_changed && facts.leader.is_some_and(|it| Some(it.digest) != own) && !facts.overwrites
+}
+
+fn kind_of(name: &str) -> &str {
+    let at = if name.starts_with("identity/") { 2 } else { 0 };
+    name.split('/').nth(at).unwrap_or_default()
+}
+
 /// When a change is made: each stage ends before the next begins. So a key never works before its user has its denials, and a group
 /// or a policy goes only after those who had it.
 pub(crate) fn stage(name: &str, verdict: Verdict) -> u8 {
-    let mut parts = name.split('/');
-    let kind = match parts.next() {
-        Some("identity") => parts.nth(1),
-        other => other,
-    };
-    match (verdict == Verdict::Remove, kind.unwrap_or_default()) {
+    match (verdict == Verdict::Remove, kind_of(name)) {
         (true, "key" | "user" | "role" | "bucket") => 0,
         (false, "policy") => 1,
         (false, "group") => 2,
@@ -134,6 +141,9 @@ mod tests {
             (USER, [1, 2, 1], State::Plain, Differs(Changed)),
             (USER, [1, 0, 1], State::Plain, Differs(Changed)),
             (USER, [0, 1, 0], State::Plain, Differs(Own)),
+            (USER, [2, 0, 1], State::Plain, Differs(Changed)),
+(USER, [3, 2, 1], State::Inactive, Differs(Changed)),
+(USER, [2, 1, 1], State::Inactive, Copy),
             ("key/a", [2, 0, 1], State::Plain, Differs(Changed)),
             ("key/a", [3, 2, 1], State::Inactive, Differs(Changed)),
             ("key/a", [2, 1, 1], State::Inactive, Copy),

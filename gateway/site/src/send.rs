@@ -3,6 +3,7 @@
 use crate::inventory::{BUCKET, Inventory, Item, LinkState, Scan, State, bucket_of};
 use crate::protocol::{Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
+use crate::refused::{TIER, saved_in};
 use crate::work::CHANGES_MAX;
 use crate::{AT_ONCE, SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
@@ -10,6 +11,8 @@ use ringfort_types::extensions::encode;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Begins the name of settings that the leader has only saved.
+const LEADER: &str = "leader/";
 /// An offer takes no further items beyond this size.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 /// Enough for the largest site, twice over.
@@ -23,7 +26,14 @@ impl Sites {
     pub(crate) async fn compare(&self, pair: &Pair, overwrites: bool) -> Result<(), SiteError> {
         let (peer, fingerprint) = (self.peer(pair)?, pair.pairing.fingerprint);
         let rights_digest = self.catalog.rights_digest().await?;
-        let (_, mut follower) = self.greet(pair, &peer).await?;
+        let greeted = self.greet(pair, &peer).await;
+        let listed = &pair.pairing.report.differences;
+        // A promoted site cannot wait for the lost one.
+        if greeted.is_err() && listed.iter().any(|it| it.kind.stops_switch()) {
+            let own = self.scan(pair).await?.inventory;
+            self.retry_settings(saved_in(&own, &own)).await?;
+        }
+        let (_, mut follower) = greeted?;
         let (mut wanted, mut refused, mut stale_tickets) = (Vec::new(), Vec::new(), 0);
         let mut listing_digest = None;
         for _ in 0..OFFERS_MAX {
@@ -40,6 +50,10 @@ impl Sites {
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted))
                     .await?
             };
+            for mut refusal in self.retry_settings(saved_in(&scan.inventory, &offer.inventory)).await? {
+                refusal.name.insert_str(0, LEADER);
+                offer.refused.push(refusal);
+            }
             if pair.pairing.ledger_term > follower.ledger_term {
                 offer.ledger = self.ledger(fingerprint).await?;
             }
@@ -135,6 +149,9 @@ impl Sites {
                     items.insert(name.clone(), item);
                 }
             }
+        }
+        for class in self.tiers().await? {
+            items.insert(format!("{TIER}{class}"), Item::Settings(String::new()));
         }
         Ok(Offer {
             inventory,

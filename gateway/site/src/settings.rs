@@ -20,7 +20,6 @@ const LEFT_OUT: [BucketSetting; 7] = [
 /// If new rules are refused, the old ones must not go on deleting objects or telling a target about them.
 const ENDED_IF_REFUSED: [BucketSetting; 2] =
     [BucketSetting::Lifecycle, BucketSetting::Notifications];
-const REFUSAL_CHARS_MAX: usize = 500;
 
 /// What travels.
 #[derive(Serialize, Deserialize)]
@@ -35,7 +34,9 @@ struct SentSettings {
 ringfort_pins::pin_json!(SentSettings);
 
 impl Sites {
-    pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<String, SiteError> {
+    /// The settings that the bucket should have, and whether it has refused some.
+    pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<(String, bool), SiteError> {
+        let (wanted, refused) = self.wanted_settings(&bucket.name).await?;
         let setup = BucketSetup {
             shards: None,
             public_access_block: None,
@@ -45,13 +46,13 @@ impl Sites {
             versioning: None,
             replication: None,
             snapshot_schedule: None,
-            ..BucketSetup::of(bucket, &self.catalog.bucket_tags(bucket).await?)
+            ..wanted
         };
         let sent = SentSettings {
             setup,
             has_own_quota: self.catalog.has_own_quota(bucket).await?,
         };
-        serde_json::to_string(&sent).map_err(|why| SiteError::Failed(why.to_string()))
+        Ok((serde_json::to_string(&sent)?, refused.is_some()))
     }
 
     /// Returns which settings were refused, and why. All others are set.
@@ -85,12 +86,10 @@ impl Sites {
                 .mark_own_quota(&bucket, sent.has_own_quota)
                 .await?;
         }
-        let reasons: Vec<_> = refusals.into_iter().map(|(_, why)| why).collect();
-        Ok((!reasons.is_empty())
-            .then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
+        self.save_refused(bucket, &sent.setup, refusals).await
     }
 
-    async fn match_settings(
+    pub(crate) async fn match_settings(
         &self,
         bucket: &BucketName,
         wanted: &BucketSetup,

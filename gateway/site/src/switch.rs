@@ -4,6 +4,8 @@ use crate::job::Task;
 use crate::protocol::Purpose;
 use crate::record::Pairing;
 use crate::{SiteError, Sites};
+use ringfort_admin_api::failover::{HandoverOutcome, RoleChange};
+use ringfort_replication::SITE_REMOTE;
 use ringfort_wire::task::boxed;
 
 impl Sites {
@@ -39,21 +41,26 @@ impl Sites {
         self.change(pairing.fingerprint, clear).await
     }
 
-    /// Sends what the follower lacks, before a planned switch. Returns how many buckets still wait for their link.
+    /// Sends what the follower lacks, before a planned switch. Returns what the switch has to wait for.
     ///
     /// # Errors
     /// If the follower cannot be brought up to date.
     #[boxed]
-    pub async fn prepare_handover(&self) -> Result<usize, SiteError> {
-        if !self.paired().await?.is_some_and(|it| it.is_leading) {
-            return Ok(0);
+    pub async fn prepare_handover(&self, request: &RoleChange) -> Result<Option<(HandoverOutcome, String)>, SiteError> {
+        let bucket = request.bucket.as_deref();
+        let is_to_site = request.peer.iter().all(|it| it.split('/').next() == Some(SITE_REMOTE));
+        let leads = |it: Pairing| it.is_leading && !bucket.is_some_and(|name| it.excludes(name));
+        if !is_to_site || !self.paired().await?.is_some_and(leads) {
+            return Ok(None);
         }
-        let task = Task {
-            overwrites: false,
-            adds_links: true,
-        };
-        self.work_in_turn(task).await?;
-        Ok(self.pair().await?.pairing.sending.unlinked.len())
+        let task = Task { overwrites: false, adds_links: request.all };
+self.work_in_turn(task).await?;
+        let site = self.status().await?.site.ok_or(SiteError::Busy)?;
+        if let Some(why) = site.obstacle(bucket).filter(|_| !request.force) {
+            return Ok(Some((HandoverOutcome::Blocked, why)));
+        }
+        let why = format!("{} buckets wait for their link", site.buckets_unlinked);
+        Ok((request.all && site.buckets_unlinked > 0).then_some((HandoverOutcome::Waiting, why)))
     }
 
     /// Sends the last changes, follows, and tells the other site to lead. It is safe to repeat.

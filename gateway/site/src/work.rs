@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How many items one offer changes. It must be answered within a minute.
 pub(crate) const CHANGES_MAX: usize = 256;
-const DIFFERENCES_MAX: usize = 100;
+pub(crate) const DIFFERENCES_MAX: usize = 100;
 
 /// An item to copy or to remove.
 #[derive(Clone, Copy)]
@@ -179,7 +179,7 @@ impl<'a> Work<'a> {
                     String::new(),
                 )),
             ),
-            // With the follower's own digest, the leader offers them again, and a switch takes nothing away from the old leader.
+            // If they could not be saved, the digest is not the leader's, which offers them again.
             Written::Partly(digest, why) => (
                 digest,
                 Some(difference(SiteDifferenceKind::Refused, name, why)),
@@ -198,20 +198,20 @@ impl<'a> Work<'a> {
     }
 
     /// Returns the next ledger, and the answer.
-    pub(crate) fn finish(self, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
+    pub(crate) fn finish(self, notes: Vec<SiteDifference>, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
         let offered = || self.offer.inventory.keys();
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
+        // What stops a switch must not be among those that are omitted.
+        let mut listed = Vec::from_iter(self.differences.iter().cloned());
+        listed.sort_by_key(|it| !it.kind.stops_switch());
+        listed.truncate(DIFFERENCES_MAX);
+        listed.extend(notes);
         let report = is_complete.then(|| Report {
             compared_ms: Some(now_ms),
             buckets: buckets.saturating_sub(self.conflicts.len()) as u64,
             identities: offered().filter(|it| bucket_of(it).is_none()).count() as u64,
-            differences: self
-                .differences
-                .iter()
-                .take(DIFFERENCES_MAX)
-                .cloned()
-                .collect(),
+differences: listed,
             differences_omitted: self.differences.len().saturating_sub(DIFFERENCES_MAX) as u64,
             conflicts: self.conflicts.clone(),
         });
@@ -227,7 +227,7 @@ impl<'a> Work<'a> {
         (self.agreed, outcome)
     }
 
-    fn differs(&mut self, difference: SiteDifference) {
+    pub(crate) fn differs(&mut self, difference: SiteDifference) {
         if matches!(
             difference.kind,
             SiteDifferenceKind::Conflict | SiteDifferenceKind::Refused
@@ -251,7 +251,7 @@ impl<'a> Work<'a> {
     }
 }
 
-fn difference(kind: SiteDifferenceKind, name: &str, detail: String) -> SiteDifference {
+pub(crate) fn difference(kind: SiteDifferenceKind, name: &str, detail: String) -> SiteDifference {
     let name = name.to_owned();
     SiteDifference { kind, name, detail }
 }

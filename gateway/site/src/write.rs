@@ -135,7 +135,11 @@ impl Sites {
             Step::Retire(write, bucket, is_replaced) => {
                 self.catalog.commit_mirrored(write).await?;
                 self.release(&bucket.name).await?;
-                match (self.catalog.delete_bucket(&bucket).await, is_replaced) {
+                let deleted = match bucket.snapshots.list.is_empty() {
+                    true => self.catalog.delete_bucket(&bucket).await,
+                    false => Err(CatalogError::BucketNotEmpty),
+                };
+                match (deleted, is_replaced) {
                     (Ok(()), true) => Written::MadeRoom,
                     (Ok(()), false) => Written::Removed,
                     (Err(CatalogError::BucketNotEmpty), true) => Written::Conflict,
@@ -152,8 +156,8 @@ impl Sites {
                     .await?
                     .map(|it| it.entry.digest);
                 match (now == Some(digest), refusals) {
-                    (true, _) => Written::Copied(digest),
-                    (false, Some(why)) => Written::Partly(now, why),
+                    (true, None) => Written::Copied(digest),
+                    (_, Some(why)) => Written::Partly(now, why),
                     (false, None) => {
                         Written::Partly(now, "they read differently at the follower".to_owned())
                     }
@@ -188,7 +192,7 @@ impl Sites {
         Ok(())
     }
 
-    /// Whether the bucket has no version. Only a deletion checks that for certain.
+    /// Whether the bucket has no version and no snapshot. Only a deletion checks that for certain.
     pub(crate) async fn is_empty(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
         let query = VersionQuery {
             prefix: String::new(),
@@ -201,11 +205,11 @@ impl Sites {
             .coordinator()
             .list_versions(bucket.reference, &query)
             .await?;
-        Ok(page.entries.is_empty() && page.next.is_none())
+        Ok(page.entries.is_empty() && page.next.is_none() && bucket.snapshots.list.is_empty())
     }
 }
 
-fn bucket_name(item: &str) -> Result<BucketName, SiteError> {
+pub(crate) fn bucket_name(item: &str) -> Result<BucketName, SiteError> {
     BucketName::parse(bucket_of(item).unwrap_or_default())
         .map_err(|_| SiteError::Invalid(format!("{item:?} names no bucket")))
 }

@@ -11,6 +11,7 @@ use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleList, GetBucketRoles, Handover, HandoverOutcome, PostHandover,
     PostPromotion, PostRoleRemoval, PostStandby, RoleChange,
 };
+use ringfort_admin_api::site::GetSite;
 use std::process::ExitCode;
 
 const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication show`";
@@ -36,7 +37,7 @@ impl Buckets {
 pub(crate) struct StandbyArgs {
     #[command(flatten)]
     buckets: Buckets,
-    /// The primary: REMOTE/BUCKET, or REMOTE for a bucket of the same name
+    /// The leader: REMOTE/BUCKET, or REMOTE for a bucket of the same name
     #[arg(long)]
     of: String,
     #[command(flatten)]
@@ -62,7 +63,7 @@ pub(crate) struct RoleArgs {
     /// With --clear: every bucket
     #[arg(long, group = "buckets")]
     all: bool,
-    /// Remove the role, so that the bucket accepts both writes and replicas. Do so at the primary first
+    /// Remove the role, so that the bucket accepts both writes and replicas. Do so at the leader first
     #[arg(long, requires = "buckets")]
     clear: bool,
     #[command(flatten)]
@@ -77,7 +78,15 @@ pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
 
 pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(args.to);
+    let bucket = body.bucket.clone();
     let list = args.admin.call_strict(PostPromotion { body }).await?;
+    let obstacle = match args.admin.client()?.call(GetSite {}).await {
+        Ok(status) => status.site.and_then(|it| it.obstacle(bucket.as_deref())),
+        Err(why) => Some(format!("cannot check whether settings are missing: {why}")),
+    };
+    if let Some(why) = obstacle {
+        anstream::eprintln!("warning: {}", printable(&why));
+    }
     show_changed(&args.admin, &list)
 }
 

@@ -82,7 +82,7 @@ pub(super) fn in_words(list: &SnapshotList) -> String {
 }
 
 /// A number without a unit is refused: it could be seconds, hours or days.
-fn parse_period(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_period(text: &str) -> Result<u64, &'static str> {
     let period = text.parse::<DurationArg>().ok().map(|it| it.0);
     let period = period.filter(|it| text.ends_with(char::is_alphabetic) && it.subsec_millis() == 0);
     period

@@ -150,7 +150,7 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             FindingCode::ReplicationKeysFailing,
             format!("Some keys of {} cannot be replicated to {}: {}.", link.bucket, link.destination(), link.parked_keys),
             LATE,
-            format!("`ringfort replication show {bucket}` names them and the reasons. Then run `ringfort replication retry {bucket}`."),
+            format!("`ringfort replication show {bucket}` names them and the reasons. Then run `ringfort replication repair {bucket}`."),
         ),
         LinkProblem::Faults => finding(
             FindingCode::ReplicationIncomplete,
@@ -198,7 +198,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         }
     };
     format!(
-        "{run} `ringfort replication resync {names}`, then `ringfort replication show {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
+        "{run} `ringfort replication repair {names}`, then `ringfort replication show {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
     )
 }
 

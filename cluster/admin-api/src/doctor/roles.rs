@@ -41,7 +41,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
         BucketRoleKind::Primary if role.is_contested => problem(
             FindingCode::ReplicationTwoPrimaries,
             name,
-            format!("{name} is the primary here, but another site claims a later term."),
+            format!("{name} is the leader here, but another site claims to have taken over."),
             format!("Define that site with `ringfort remote create`. If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here. Otherwise, run `ringfort replication promote {bucket} --to REMOTE`."),
         )
         .risking("Both sites may accept writes, and neither gets those of the other.")
@@ -49,7 +49,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
         BucketRoleKind::Secondary if has_listened && silent_ms > LAG_MAX_MS => problem(
             FindingCode::ReplicationPrimarySilent,
             name,
-            format!("{name} is a secondary, and no primary has reported for {}.", span(silent_ms / 1_000)),
+            format!("{name} is a follower, and no leader has reported for {}.", span(silent_ms / 1_000)),
             format!("Run `ringfort replication show` at the site of {peer}. If that site is lost, run `ringfort replication promote {bucket}` here."),
         )
         .risking("This copy may be out of date."),

@@ -135,8 +135,19 @@ impl SiteInfo {
                 false => note(*code, ABOUT, what, *remedy),
             })
         });
+        let replaced = some_of(self.replaced.iter().map(String::as_str).collect()).map(|names| {
+            let what = format!("Both sites had changed these, and the follower's change is lost: {names}.");
+            let remedy = "If it was a revocation, repeat it at the leader. Once nothing else differs, `ringfort site sync --overwrite` ends this note.";
+            note(FindingCode::SiteReplaced, ABOUT, what, remedy)
+        });
+        let is_exposed = self.role == SiteRole::Following && self.options.version_deletes;
+        let unprotected = (is_exposed && !self.has_schedule).then(|| {
+            let what = "This site has no schedule of snapshots, so a stolen key can erase objects at both sites.";
+            let remedy = "Run `ringfort site schedule --every 1h --keep 72` at both sites.";
+            note(FindingCode::SiteUnprotected, ABOUT, what.to_owned(), remedy)
+        });
         let findings = stuck.into_iter().chain(differences);
-        findings.chain(self.unsent_buckets()).collect()
+        findings.chain(self.unsent_buckets()).chain(replaced).chain(unprotected).collect()
     }
 
     /// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.
@@ -189,8 +200,8 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
     (
         SiteDifferenceKind::Refused,
         FindingCode::SiteRefused,
-        "The follower lacks all or part of these",
-        "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
+        "One site lacks all or part of these",
+        "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys there, then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Closed,

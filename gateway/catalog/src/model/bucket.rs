@@ -55,6 +55,8 @@ pub struct Bucket {
     pub has_replicas: bool,
     /// Its part in a pair of sites, if an operator has given it one.
     pub role: Option<BucketRole>,
+    /// When it got that role, if it has handed over in a planned switch.
+    pub handed_over_ms: Option<u64>,
     /// Set if an import has created it.
     pub import: Option<BucketImport>,
     /// Its change feed.

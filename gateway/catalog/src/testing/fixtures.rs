@@ -75,7 +75,8 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         import: None,
         feed: Default::default(),
         snapshots: Default::default(),
-        snapshot_schedule: None,
+        handed_over_ms: None,
+snapshot_schedule: None,
         as_of: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }

@@ -99,7 +99,7 @@ impl Actor for RequestContext {
     }
 
     fn check_writable(&self, bucket: &Bucket) -> Result<(), S3Error> {
-        bucket.check_write(self.routed.operation)
+        bucket.check_write(self.routed.operation, self.now_ms())
     }
 
     fn reauthorize<'a>(

@@ -5,7 +5,7 @@
 
 use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
-use ringfort_catalog::Bucket;
+use ringfort_catalog::{Bucket, SWITCHING};
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
@@ -44,6 +44,7 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
         | ErrorCode::NoSuchKey
         | ErrorCode::PreconditionFailed
         | ErrorCode::InvalidRange => false,
+        ErrorCode::SlowDown => error.message == SWITCHING,
         // After other errors the request may have had an effect, so it must not run again.
         code => (400..500).contains(&code.status()),
     }
@@ -55,7 +56,7 @@ impl RequestContext {
         self.check_version_id(bucket)?;
         self.check_parameters()?;
         if self.routed.operation.is_write() {
-            bucket.check_write(self.routed.operation)?;
+            bucket.check_write(self.routed.operation, self.now_ms())?;
         }
         self.check_bypass(bucket)?;
         self.check_checksums()?;

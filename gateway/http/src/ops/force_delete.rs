@@ -76,7 +76,7 @@ async fn purge(
     bucket: &Arc<Bucket>,
     selections: &[Selection<'_>],
 ) -> Result<(), OperationError> {
-    bucket.check_write(Operation::DeleteObjects)?;
+    bucket.check_write(Operation::DeleteObjects, request.now_ms())?;
     if bucket.lock.is_some() || bucket.snapshots.generations().next().is_some() {
         let why = "A forced delete is not allowed in a bucket with object lock or snapshots.";
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, why).into());

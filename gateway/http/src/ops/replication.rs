@@ -8,7 +8,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_minio::documents::tidy_replication;
 use ringfort_objects::BodySource as _;
-use ringfort_replication::receive;
+use ringfort_replication::{SITE_REVISION, receive};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
@@ -47,6 +47,17 @@ pub(super) async fn receive_replica(
     if !matches!(request.verified.payload(), PayloadMode::Unsigned) {
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
+    }
+    if request.key.as_ref().is_some_and(|it| it.is_of_peer_site())
+        && let Some(Ok(seen)) = request.routed.query.get(SITE_REVISION).map(str::parse::<u64>)
+    {
+        let detected = request.gateway.sites().detect_rollback(seen).await;
+        let is_rolled_back = detected.map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
+        // A bucket that was promoted all the same must still tell the old leader so.
+        if is_rolled_back && !bucket.accepts_writes() {
+            let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";
+            return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why).into());
+        }
     }
     if operation == ReplicaOperation::Role {
         let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;

@@ -1,4 +1,4 @@
-//! `/health/live`, `/health/ready` and MinIO's `/minio/health/…`, for load balancers: answered without credentials, before routing.
+//! `/health/live`, `/health/ready`, `/health/writable` and MinIO's `/minio/health/…`, for load balancers: answered without credentials, before routing.
 //!
 //! Ready means: this gateway can serve as much as any other, and no shutdown has begun.
 
@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 
 /// The answer to a health check; `None` for all other requests, including website visits. A request with credentials or a query
 /// is an S3 request: a bucket may be called `health` or `minio`.
-pub(super) fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, ResponseBody)> {
+pub(super) async fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, ResponseBody)> {
     if ![Method::GET, Method::HEAD].contains(&parts.method)
         || gateway.config().is_website
         || parts.headers.contains_key(http::header::AUTHORIZATION)
@@ -20,6 +20,10 @@ pub(super) fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, Re
     match (parts.uri.path(), parts.uri.query()) {
         ("/health/live", None) => Some((StatusCode::OK, text("alive"))),
         ("/health/ready", None) => Some(ready(gateway)),
+        ("/health/writable", None) => Some(match gateway.sites().check_writable().await {
+            Ok(()) => ready(gateway),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, text(why)),
+        }),
         (path, _) => minio_health(gateway, parts, path.strip_prefix("/minio/health/")?),
     }
 }

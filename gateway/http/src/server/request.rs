@@ -126,7 +126,7 @@ async fn respond(
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";
         Err(connection.take_refusal())
-    } else if let Some((status, body)) = health(&gateway, &parts) {
+    } else if let Some((status, body)) = health(&gateway, &parts).await {
         audit.operation = "Health";
         Ok(plain(status, body))
     } else if let Some(error) = odd_origin {

@@ -172,7 +172,7 @@ impl Replicator {
         request: &RoleChange,
     ) -> Result<(), ReplicationError> {
         let peer = named_peer(bucket, request);
-        let peer = peer.ok_or_else(|| ReplicationError::invalid("name the primary's remote"))?;
+        let peer = peer.ok_or_else(|| ReplicationError::invalid("name the leader's remote"))?;
         let sender = self.role_record(bucket).await?.sender;
         if !bucket.has_replicas && sender.is_none() && bucket.role.is_none() {
             return Err(ReplicationError::invalid(NO_COPY));
@@ -187,14 +187,14 @@ impl Replicator {
         let is_stranger = bucket.role.is_none() && sender.is_some_and(|it| it.0 != standing.bucket);
         if !is_primary || is_stranger {
             return Err(ReplicationError::Invalid(format!(
-                "{peer} is not the primary of this bucket: see `ringfort replication role` at both sites"
+                "{peer} is not the leader of this bucket: see `ringfort replication role` at both sites"
             )));
         }
         let changed = self.change_role(bucket, |seat, current| {
             seat.stand_by(&peer, standing.term, has_rule(current, &peer))
         });
         if !changed.await?.is_demoted() {
-            let why = "the bucket is the primary: `ringfort replication failover` hands it over";
+            let why = "the bucket is the leader: `ringfort replication failover` hands it over";
             return Err(ReplicationError::invalid(why));
         }
         Ok(())

@@ -155,13 +155,13 @@ impl Replicator {
                 "{peer} does not stand by. At that site, define this one with `ringfort remote create`, and run `ringfort replication standby {there} --of REMOTE`"
             ),
             Some(RoleState::Secondary | RoleState::Retired) => format!(
-                "{peer} does not reach this bucket as its primary. At that site, see `ringfort replication role {there}` and `ringfort remote test`"
+                "{peer} does not reach this bucket as its leader. At that site, see `ringfort replication role {there}` and `ringfort remote test`"
             ),
             Some(RoleState::Deposed) => format!(
                 "{peer} may hold changes that it never sent. At that site, run `ringfort replication unsent {there}`"
             ),
             Some(RoleState::Primary | RoleState::HandingOver) => {
-                format!("{peer} is a primary too: see `ringfort replication role` at both sites")
+                format!("{peer} is a leader too: see `ringfort replication role` at both sites")
             }
         }))
     }
@@ -303,7 +303,7 @@ impl Replicator {
             Ok(Some(standing)) if matches!(standing.state, None | Some(RoleState::Primary)) => {
                 return Ok(None);
             }
-            Ok(_) => "it is not the primary".to_owned(),
+            Ok(_) => "it is not the leader".to_owned(),
             Err(error) => error.to_string(),
         };
         Ok(Some(Delay::Blocked(format!(

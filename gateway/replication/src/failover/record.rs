@@ -105,12 +105,18 @@ impl Replicator {
         &self,
         names: Vec<BucketName>,
     ) -> Result<Vec<BucketRoleInfo>, ReplicationError> {
+        let is_rolled_back = match self.gate.as_ref().filter(|_| !names.is_empty()) {
+            Some(gate) => gate.peer_revision().await?.is_none(),
+            None => false,
+        };
         let reads = names.into_iter().map(|name| {
             async move {
                 let Some(bucket) = self.catalog.bucket_fresh(&name).await? else {
                     return Ok(None);
                 };
-                let record = self.role_record(&bucket).await?;
+                let mut record = self.role_record(&bucket).await?;
+                // A leader of an older release goes on reporting what it had sent before the rollback.
+                record.coverage.take_if(|_| is_rolled_back && bucket.follows_site());
                 let is_shown = bucket.role.is_some() || record.sender.is_some();
                 Ok::<_, ReplicationError>(is_shown.then(|| record.describe(&bucket, self.now_ms())))
             }

@@ -2,16 +2,23 @@
 
 use crate::Replicator;
 use futures_util::future::BoxFuture;
-use ringfort_catalog::Bucket;
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_s3::replication::ReplicationDestination;
 use std::sync::Arc;
 
 pub use ringfort_admin_api::site::SITE_REMOTE;
 
+/// The query parameter that tells the paired site which revision it has shown. Older releases ignore it.
+pub const SITE_REVISION: &str = "site-revision";
+
 /// What a link to the paired site waits for.
 pub trait Gate: Send + Sync {
     /// Returns once that site enforces every revocation that was acknowledged before the call, and takes this bucket's versions.
-    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<(), String>>;
+    /// It does so from the returned revision on.
+    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<u64, String>>;
+
+    /// The highest revision that the paired site has shown. `None`: this site was rolled back, and knows nothing for sure.
+    fn peer_revision(&self) -> BoxFuture<'_, Result<Option<u64>, CatalogError>>;
 }
 
 /// A bucket's copy at the paired site. Its key reaches every bucket there, so no rule may name another.

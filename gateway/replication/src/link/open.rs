@@ -264,13 +264,14 @@ impl Link {
     }
 
     /// Call it after reading a version, and before the request that makes it visible at the destination.
-    pub(crate) async fn pass_gate(&self) -> Result<(), ReplicationError> {
+    pub(crate) async fn pass_gate(&self) -> Result<Option<u64>, ReplicationError> {
         match &self.gate {
             Some(gate) => gate
                 .pass(&self.bucket)
                 .await
+                .map(Some)
                 .map_err(ReplicationError::Invalid),
-            None => Ok(()),
+            None => Ok(None),
         }
     }
 }

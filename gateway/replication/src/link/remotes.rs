@@ -108,7 +108,7 @@ impl DefinitionKind for Replicator {
         };
         if let Some(BucketRoleInfo { bucket, .. }) = roles.iter().find(follows) {
             return Err(DefinitionError::Invalid(format!(
-                "it is the primary of the bucket {bucket}: first run `ringfort replication role {bucket} --clear`"
+                "it is the leader of the bucket {bucket}: first run `ringfort replication role {bucket} --clear`"
             )));
         }
         for link in self.catalog.replication_records(LINKS).await? {

@@ -30,22 +30,23 @@ impl Link {
         message: Vec<u8>,
         body: Option<Payload>,
     ) -> Result<T, ReplicationError> {
-        if matches!(
-            operation,
-            ReplicaOperation::Object | ReplicaOperation::Marker
-        ) {
-            self.pass_gate().await?;
-        }
+        let revision = match (operation, &self.gate) {
+            (ReplicaOperation::Object | ReplicaOperation::Marker, _) => self.pass_gate().await?,
+            (ReplicaOperation::Role, Some(gate)) => gate.peer_revision().await?,
+            _ => None,
+        };
+        let revision = revision.map(|it| it.to_string());
         let (encoded, body) = (
             Bytes::from(message),
             body.unwrap_or_else(|| Payload::of("")),
         );
         let (length, digest) = (encoded.len().to_string(), blake3::hash(&encoded).to_hex());
-        let query = [
+        let mut query = vec![
             (REPLICA_PARAMETER, operation.name()),
             ("length", length.as_str()),
             ("digest", digest.as_str()),
         ];
+        query.extend(revision.as_deref().map(|it| (crate::SITE_REVISION, it)));
         let payload = Payload {
             length: encoded.len() as u64 + body.length,
             md5: None,

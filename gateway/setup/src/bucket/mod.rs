@@ -46,7 +46,16 @@ macro_rules! bucket_settings {
                 }
             }
 
-            fn differs(self, one: &BucketSetup, other: &BucketSetup) -> bool {
+            /// Gives `to` this setting of `from`.
+            pub fn copy(self, from: &BucketSetup, to: &mut BucketSetup) {
+                match self {
+                    $(Self::$variant => to.$field.clone_from(&from.$field),)+
+                }
+            }
+
+            /// Whether two set-ups differ in it.
+            #[must_use]
+            pub fn differs(self, one: &BucketSetup, other: &BucketSetup) -> bool {
                 match self {
                     $(Self::$variant => one.$field != other.$field,)+
                 }

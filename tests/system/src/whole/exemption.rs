@@ -84,10 +84,7 @@ exemptions! {
     RollbackLosesWrites: SwitchInvisible, KnownFault, "a site that was rolled back gets neither its own later versions nor later labels again";
     KeptCopyShows: SwitchInvisible, KnownFault, "a switch shows a version that was deleted for good only at the leader";
     ReplicaLockedAgain: SwitchInvisible, KnownFault, "a replica without a running retention gets the bucket's default";
-    SwitchDropsSetting: SwitchInvisible, KnownFault, "a switch drops a setting whose key, target or tier the follower lacks";
     AclStaysBehind: SwitchInvisible, KnownFault, "an object's ACL does not reach the other site";
-    RevocationOverwritten: RevocationLasts, KnownFault, "a change at the promoted site silently enables a user whom the old one has disabled";
-    ReplicaAnnounced: FollowerMirrors, KnownFault, "a follower notifies targets of replicas";
     ExpiryStaysAtLeader: FollowerMirrors, KnownFault, "an object that expires after a switch stays at the site that wrote it";
     SnapshotBlocksDeletion: FollowerMirrors, KnownFault, "a follower's snapshot refuses the leader's deletion, and so blocks a switch";
     SnapshotBlocksDiscard: SwitchWorks, KnownFault, "a deposed site cannot discard a version that a snapshot holds";

@@ -133,7 +133,7 @@ pub struct Machine {
 }
 
 /// A machine's disk and folder, as a snapshot of a virtual machine has them.
-pub(super) struct MachineImage {
+pub struct MachineImage {
     platter: SimulatedDisk,
     folder: PathBuf,
 }
@@ -491,7 +491,7 @@ impl Machine {
     }
 
     /// Copies all that would outlast a power cut.
-    pub(super) fn image(&self) -> Result<MachineImage, String> {
+    pub fn image(&self) -> Result<MachineImage, String> {
         let own = folder_of(&self.world, self.id, self.starts);
         let (platter, folder) = (
             self.disk.platter.copy_of_synced(),
@@ -502,7 +502,7 @@ impl Machine {
     }
 
     /// Stops the node, and starts it from an image.
-    pub(super) fn restore(&mut self, image: MachineImage) -> Result<(), String> {
+    pub fn restore(&mut self, image: MachineImage) -> Result<(), String> {
         self.put_back(image.platter, &image.folder)?;
         self.start()
     }

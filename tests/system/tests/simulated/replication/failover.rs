@@ -7,7 +7,9 @@ use ringfort_admin_api::failover::{
 };
 use std::cell::Cell;
 
-const READ_ONLY: &str = "InvalidBucketState";
+fn is_read_only(answer: &Answer) -> bool {
+    answer.code() == "InvalidBucketState" || String::from_utf8_lossy(&answer.body).contains(ringfort_catalog::SWITCHING)
+}
 
 fn change() -> RoleChange {
     RoleChange {
@@ -56,7 +58,7 @@ impl Site {
     async fn accepts_writes(&self) -> bool {
         let answer = self.ask("PUT /bucket/probe", &[], "x").await;
         let is_accepted = answer.status().is_success();
-        assert!(is_accepted || answer.code() == READ_ONLY, "{answer:?}");
+        assert!(is_accepted || is_read_only(&answer), "{answer:?}");
         is_accepted
     }
 
@@ -87,7 +89,7 @@ fn a_planned_switch_and_back_loses_no_write() {
                     if !answer.status().is_success() {
                         // A write that the fence meets half-way has no known outcome. Its retry is refused.
                         let is_cut_off = answer.code() == "ServiceUnavailable";
-                        assert!(is_cut_off || answer.code() == READ_ONLY, "{answer:?}");
+                        assert!(is_cut_off || is_read_only(&answer), "{answer:?}");
                         assert!(!old.accepts_writes().await);
                         break;
                     }
@@ -115,7 +117,7 @@ fn a_planned_switch_waits_for_the_last_write_before_its_fence() {
         let writing = async {
             for number in 0..200 {
                 let answer = here.ask(&format!("PUT /bucket/{number}"), &[], "x").await;
-                if answer.code() == READ_ONLY {
+                if is_read_only(&answer) {
                     break;
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,5 +1,7 @@
 //! A whole site that follows another.
 
+mod switch;
+
 use super::*;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::setup::{ApplySetup, PostSetup};
@@ -15,8 +17,14 @@ const CORS: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin
 /// The second site follows the first.
 fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
     on_sites(false, async |here, there| {
+        pair_up(&here, &there, site::ExistingItems::Keep).await;
+        Box::pin(test(here, there)).await;
+    });
+}
+
+async fn pair_up(here: &Site, there: &Site, existing: site::ExistingItems) {
         let request = InviteSite {
-            existing: Some(site::ExistingItems::Keep),
+            existing: Some(existing),
         };
         let invited = there.gateway().sites().invite(&request).await.unwrap();
         let request = AddSite {
@@ -28,9 +36,7 @@ fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
             },
         };
         here.gateway().sites().add(&request).await.unwrap();
-        here.sync().await;
-        Box::pin(test(here, there)).await;
-    });
+here.sync().await;
 }
 
 async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {

@@ -38,10 +38,9 @@ impl Mirror<'_> {
         if old.is_disabled && !taken_over.is_disabled {
             Promise::RevocationLasts.checked();
             if !new.is_disabled && listed.iter().all(|it| it.name != USER_ITEM) {
-                let cause = (new != taken_over).then_some(Exemption::RevocationOverwritten);
                 self.fail(
                     Promise::RevocationLasts,
-                    cause,
+None,
                     format!("a disabled user works, and is not among {listed:?}"),
                 );
             }

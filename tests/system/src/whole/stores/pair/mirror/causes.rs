@@ -1,6 +1,5 @@
 //! Names the cause of a difference between the two sites, from what has happened to them. Pure.
 
-use super::provisions::Provision;
 use super::view::{Aspect, Difference, Question, VersionName, View};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::{Feature, Features};
@@ -22,8 +21,6 @@ pub(super) struct Causes {
     pub(super) unsent: BTreeSet<Question>,
     /// The second site's own versions, and all labels, that a rollback has taken from it.
     pub(super) rolled_back: BTreeSet<Question>,
-    /// What the second site lacked when it took the lead.
-    pub(super) lacked: BTreeSet<Provision>,
 }
 
 impl Causes {
@@ -42,11 +39,7 @@ impl Causes {
         let (name, aspect) = match question {
             Question::Version(name, aspect) => (name, aspect),
             Question::Current(key) => return self.explain_current(key, views),
-            Question::Setting(_) => {
-                let is_refused = self.lacked.iter().any(|it| mentions(it.name()));
-                return is_refused.then_some(Exemption::SwitchDropsSetting);
-            }
-            Question::Identities | Question::Key(_) | Question::Access(_) | Question::Order(_) => {
+            Question::Setting(_) | Question::Identities | Question::Key(_) | Question::Access(_) | Question::Order(_) => {
                 return None;
             }
         };

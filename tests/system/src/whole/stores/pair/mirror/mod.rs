@@ -193,6 +193,11 @@ impl<'a> Mirror<'a> {
 
     /// `ringfort replication failover --all`, between two views.
     async fn switch(&mut self) -> Result<(), String> {
+        // A promoted site gets its saved settings as soon as it can, which must not happen between the views.
+        if self.leader == 1 && !self.lacks.is_empty() {
+            self.leader().sync_site(false).await?;
+            self.define_missing().await?;
+        }
         // Otherwise the switch itself has to send the last changes. Expiry can be checked only now: a new leader makes up for it.
         if self.random.chance(if self.has(Feature::Lifecycle) {
             850
@@ -205,6 +210,7 @@ impl<'a> Mirror<'a> {
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
+            Err(why) if why.contains("differs between the sites") => self.define_missing().await.and(Err(why)),
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
         })
         .await?;
@@ -250,9 +256,6 @@ impl<'a> Mirror<'a> {
 
     fn change_leader(&mut self) {
         self.leader = 1 - self.leader;
-        if self.leader == 1 {
-            self.causes.lacked.extend(&self.lacks);
-        }
     }
 
     async fn check_follower(&mut self) -> Result<(), String> {
@@ -317,8 +320,7 @@ impl<'a> Mirror<'a> {
         for (id, side) in self.pair.webhook.announced.lock().iter() {
             Promise::FollowerMirrors.checked();
             if self.writer_of(id) != *side {
-                self.excuse(
-                    Exemption::ReplicaAnnounced,
+                self.fail(Promise::FollowerMirrors, None,
                     format!("side {side} has announced the replica {id}"),
                 );
             }

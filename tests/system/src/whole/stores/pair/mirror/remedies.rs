@@ -12,7 +12,7 @@ use ringfort_admin_api::replication::{
     CompareRequest, Difference, DifferenceKind, GetBucketLinks, GetRetryQueue, LinkAction,
     LinkInfo, LinkProblem, ParkedKeyInfo, PostComparison, RetryQueueQuery,
 };
-use ringfort_admin_api::site::SITE_REMOTE;
+use ringfort_admin_api::site::{GetSite, SITE_REMOTE};
 use ringfort_admin_api::snapshot::{DeleteSnapshot, DeleteSnapshotSchedule, GetSnapshots};
 
 /// How a refused deletion names its reason.
@@ -34,6 +34,21 @@ impl Mirror<'_> {
         .await?;
         (self.may_retry, self.may_resync) = (false, false);
         Ok(())
+    }
+
+    /// Defines at the second site what `site show` says is missing.
+    pub(super) async fn define_missing(&mut self) -> Result<(), String> {
+        let site = self.leader().admins.insist(|| GetSite {}).await?.site;
+        let listed = site.ok_or("the leader is not paired")?.differences;
+        for provision in self.lacks.clone() {
+            if listed.iter().any(|it| it.detail.contains(provision.name())) {
+                self.note(&format!("the second site gets its {provision:?}"));
+                provision.define(&self.ends[1]).await?;
+                self.lacks.remove(&provision);
+                self.may_retry = true;
+            }
+        }
+        self.leader().sync_site(false).await.map(drop)
     }
 
     /// Returns what it has seen.

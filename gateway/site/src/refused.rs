@@ -1,0 +1,129 @@
+//! Settings that need a KMS key, a target or a tier which this site lacks.
+//!
+//! A refused setting is saved with its bucket, and counts as the bucket's own until a client changes that setting. So it goes back
+//! to the other site after a promotion. Every comparison tries it again, at either site.
+
+use crate::inventory::{Inventory, SETTINGS, State};
+use crate::protocol::Offer;
+use crate::work::difference;
+use crate::write::bucket_name;
+use crate::{SiteError, Sites, run_all};
+use futures_util::FutureExt as _;
+use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind::Refused};
+use ringfort_objects::tier_store::TierDefinition;
+use ringfort_ring::class::ClassName;
+use ringfort_s3::names::BucketName;
+use ringfort_setup::{BucketSetting, BucketSetup};
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Begins the name of an empty item for each of the leader's tiers. They are in no inventory, so older releases ignore them.
+pub(crate) const TIER: &str = "tier/";
+const REFUSAL_CHARS_MAX: usize = 500;
+
+/// Both have only the refused settings.
+#[derive(Default, Serialize, Deserialize)]
+struct RefusedSettings {
+    wanted: BucketSetup,
+    actual: BucketSetup,
+}
+
+#[cfg(test)]
+ringfort_pins::pin_json!(RefusedSettings);
+
+/// The offered settings of which some are only saved, according to `own`.
+pub(crate) fn saved_in<'a>(own: &'a Inventory, offered: &Inventory) -> Vec<&'a str> {
+    let saved = own.iter().filter(|(name, it)| it.state == State::Loose && name.starts_with(SETTINGS) && offered.contains_key(*name));
+    saved.map(|(name, _)| name.as_str()).collect()
+}
+
+impl Sites {
+    /// The settings that a bucket should have. If some are saved, also those that it still lacks.
+    #[boxed]
+    pub(crate) async fn wanted_settings(&self, name: &BucketName) -> Result<(BucketSetup, Option<Vec<BucketSetting>>), SiteError> {
+        // A retry sets a setting before it drops the saved one. In this order, one of the two reads finds it.
+        let saved = self.catalog.refused_settings(name).await?;
+        let bucket = self.catalog.require_bucket(name.as_str()).await?;
+        let mut setup = BucketSetup::of(&bucket, &self.catalog.bucket_tags(&bucket).await?);
+        let Some(saved) = saved else {
+            return Ok((setup, None));
+        };
+        let RefusedSettings { wanted, actual } = serde_json::from_slice(&saved)?;
+        let mut lacking = BucketSetting::ALL.to_vec();
+        lacking.retain(|it| it.differs(&wanted, &actual) && !it.differs(&setup, &actual));
+        for setting in &lacking {
+            setting.copy(&wanted, &mut setup);
+        }
+        Ok((setup, Some(lacking)))
+    }
+
+    /// Replaces the saved settings with the refused ones of `wanted`. Returns the reasons.
+    #[boxed]
+    pub(crate) async fn save_refused(&self, name: &BucketName, wanted: &BucketSetup, refusals: Vec<(BucketSetting, String)>) -> Result<Option<String>, SiteError> {
+        let bucket = self.catalog.require_bucket(name.as_str()).await?;
+        let actual = BucketSetup::of(&bucket, &self.catalog.bucket_tags(&bucket).await?);
+        let (mut saved, mut reasons) = (RefusedSettings::default(), Vec::new());
+        for (setting, why) in refusals {
+            setting.copy(wanted, &mut saved.wanted);
+            setting.copy(&actual, &mut saved.actual);
+            reasons.push(why);
+        }
+        let encoded = Some(serde_json::to_vec(&saved)?).filter(|_| !reasons.is_empty());
+        // One bucket whose settings are too large must not hold up the site.
+        let stored = self.catalog.set_refused_settings(&bucket, encoded).await;
+        reasons.extend(stored.err().map(|it| it.to_string()));
+        Ok((!reasons.is_empty()).then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
+    }
+
+    /// Tries the saved settings of these items again, and returns those that are still refused.
+    pub(crate) async fn retry_settings(&self, items: Vec<&str>) -> Result<Vec<SiteDifference>, SiteError> {
+        let mut retries = Vec::new();
+        for item in items {
+            retries.push(self.retry_item(item).boxed());
+        }
+        run_all(retries).await.into_iter().filter_map(Result::transpose).collect()
+    }
+
+    async fn retry_item(&self, item: &str) -> Result<Option<SiteDifference>, SiteError> {
+        let name = bucket_name(item)?;
+        let (wanted, Some(lacking)) = self.wanted_settings(&name).await? else {
+            return Ok(None);
+        };
+        let mut refusals = self.match_settings(&name, &wanted, &lacking).await?;
+        // A client may have changed one meanwhile.
+        let lacking = self.wanted_settings(&name).await?.1.unwrap_or_default();
+        refusals.retain(|(setting, _)| lacking.contains(setting));
+        let why = self.save_refused(&name, &wanted, refusals).await?;
+        Ok(why.map(|why| difference(Refused, item, why)))
+    }
+
+    pub(crate) async fn tiers(&self) -> Result<BTreeSet<String>, SiteError> {
+        let heads = self.catalog.definitions::<TierDefinition>().list().await?;
+        Ok(heads.into_iter().map(|it| it.name).collect())
+    }
+
+    /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.
+    #[boxed]
+    pub(crate) async fn refusals(&self, offer: &Offer, own: &Inventory) -> Result<Vec<SiteDifference>, SiteError> {
+        let mut refusals = self.retry_settings(saved_in(own, &offer.inventory)).await?;
+        let (tiers, layout) = (self.tiers().await?, self.catalog.coordinator().layout());
+        let mut lacking: Vec<&str> = offer.items.keys().filter_map(|it| it.strip_prefix(TIER)).collect();
+        lacking.retain(|class| !tiers.contains(*class) && layout.iter().all(|it| it.home_for(ClassName::parse(class)) == it.home_for(None)));
+        if lacking.is_empty() {
+            return Ok(refusals);
+        }
+        for bucket in self.catalog.list_buckets().await? {
+            let item = format!("{SETTINGS}{}", bucket.name.as_str());
+            let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
+            for transition in rules.filter(|it| it.is_enabled).flat_map(|it| &it.transitions) {
+                let class = transition.class.as_str();
+                if lacking.contains(&class) && offer.inventory.contains_key(&item) {
+                    let why = format!("lifecycle: there is no tier {class}, so cold objects stay on the disks");
+                    refusals.push(difference(Refused, &item, why));
+                }
+            }
+        }
+        Ok(refusals)
+    }
+}

@@ -1,0 +1,299 @@
+//! What a pair keeps through switches, promotions and rollbacks, besides its objects.
+
+use super::*;
+use parking_lot::Mutex;
+use ringfort_admin_api::failover::{Handover, HandoverOutcome, PostHandover, PostPromotion};
+use ringfort_admin_api::identity::{GetIdentities, IdentityChange, PostIdentityChange};
+use ringfort_admin_api::kms::{CreateKmsKey, KmsSource, PostKmsKey};
+use ringfort_admin_api::target::{AddTarget, PutTarget, TargetDefinition};
+use ringfort_admin_api::tier::{AddTier, PutTier, TierSettings};
+use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
+use ringfort_notify::WebhookClient;
+use ringfort_tests::clients::reach::Reach as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm>\
+    <KMSMasterKeyID>payroll</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+
+fn all() -> RoleChange {
+    RoleChange { all: true, ..RoleChange::default() }
+}
+
+/// Repeats `failover` while it waits.
+async fn try_switch(leader: &Site, body: RoleChange) -> Handover {
+    let admin = leader.cluster.admin(0);
+    for _ in 0..60 {
+        let handover = admin.call(PostHandover { body: body.clone() }).await.unwrap();
+        if handover.outcome != HandoverOutcome::Waiting {
+            return handover;
+        }
+        pass_seconds(1).await;
+    }
+    panic!("the switch does not end");
+}
+
+async fn switch(leader: &Site) {
+    assert_eq!(try_switch(leader, all()).await.why, None);
+}
+
+/// Cuts the line, and promotes the follower.
+async fn lose(leader: &Site, follower: &Site) {
+    leader.wire.cut();
+    follower.wire.cut();
+    follower.cluster.admin(0).call(PostPromotion { body: all() }).await.unwrap();
+}
+
+async fn reunite(old: &Site, new: &Site) {
+    old.wire.mend();
+    new.wire.mend();
+    eventually("a comparison", async || new.gateway().sites().sync(false).await.is_ok()).await;
+}
+
+fn in_root(body: IdentityChange) -> PostIdentityChange {
+    PostIdentityChange { account: "root".to_owned(), body }
+}
+
+async fn change(site: &Site, body: IdentityChange) {
+    site.cluster.admin(0).call(in_root(body)).await.unwrap();
+}
+
+fn policy(user: &str, effect: &str) -> IdentityChange {
+    IdentityChange::SetUserPolicy {
+        user: user.to_owned(),
+        name: "all".to_owned(),
+        document: format!(r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"{effect}","Action":"s3:*","Resource":"*"}}]}}"#),
+    }
+}
+
+async fn create_kms_key(site: &Site) {
+    let body = CreateKmsKey { name: "payroll".to_owned(), source: Some(KmsSource::BuiltIn) };
+    site.cluster.admin(0).call(PostKmsKey { body }).await.unwrap();
+}
+
+async fn names_kms_key(site: &Site, bucket: &str) -> bool {
+    let answer = site.ask(&format!("GET /{bucket}?encryption"), &[], "").await;
+    String::from_utf8_lossy(&answer.body).contains("payroll")
+}
+
+/// What a load balancer finds a second from now.
+async fn is_writable(site: &Site) -> bool {
+    const PROBE: &[u8] = b"GET /health/writable HTTP/1.1\r\nHost: g\r\nConnection: close\r\n\r\n";
+    pass_seconds(1).await;
+    let (mut stream, mut answer) = (site.cluster.gateways.connect(0).await.unwrap(), String::new());
+    stream.write_all(PROBE).await.unwrap();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.starts_with("HTTP/1.1 200")
+}
+
+#[test]
+fn a_change_at_both_sites_loses_no_revocation_silently() {
+    on_pair(async |here, there| {
+        for name in ["disabled", "narrowed", "untouched"] {
+            change(&here, IdentityChange::CreateUser { name: name.to_owned() }).await;
+        }
+        here.sync().await;
+        lose(&here, &there).await;
+        let disable = || IdentityChange::DisableUser { name: "disabled".to_owned() };
+        change(&here, disable()).await;
+        change(&here, policy("narrowed", "Deny")).await;
+        for name in ["disabled", "narrowed", "untouched"] {
+            change(&there, policy(name, "Allow")).await;
+        }
+        reunite(&here, &there).await;
+        there.sync().await;
+        let listed = here.cluster.admin(0).call(GetIdentities { account: "root".to_owned() }).await;
+        assert!(listed.unwrap().users.iter().any(|it| it.is_disabled));
+        for site in [&here, &there] {
+            let changed = (site::SiteDifferenceKind::Changed, "identity/root/user/disabled".to_owned());
+            assert_eq!(site.problems().await, [changed]);
+            assert_eq!(site.pairing().await.replaced, ["identity/root/user/narrowed"]);
+        }
+
+        change(&there, disable()).await;
+        there.sync().await;
+        assert_eq!(there.problems().await, []);
+        there.gateway().sites().sync(true).await.unwrap();
+        assert!(there.pairing().await.replaced.is_empty());
+    });
+}
+
+#[test]
+fn a_change_at_the_follower_warns() {
+    static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    on_pair(async |here, there| {
+        for (site, name, count) in [(&here, "first", 0), (&there, "second", 1)] {
+            let admin = site.cluster.admin(0).warning(|text| WARNINGS.lock().push(text.to_owned()));
+            admin.call(in_root(IdentityChange::CreateUser { name: name.to_owned() })).await.unwrap();
+            assert_eq!(WARNINGS.lock().len(), count);
+        }
+        assert!(WARNINGS.lock()[0].contains("at the leader"));
+    });
+}
+
+#[test]
+fn a_refused_setting_stops_a_switch() {
+    on_pair(async |here, there| {
+        create_kms_key(&here).await;
+        here.send("PUT /bucket?encryption", ENCRYPTION).await;
+        let one = RoleChange { bucket: Some("bucket".to_owned()), ..RoleChange::default() };
+        for request in [all(), one] {
+            assert!(try_switch(&here, request).await.why.unwrap().contains("payroll"));
+        }
+        create_kms_key(&there).await;
+        switch(&here).await;
+        assert!(names_kms_key(&there, "bucket").await);
+    });
+}
+
+#[test]
+fn a_refused_setting_outlasts_a_promotion() {
+    on_pair(async |here, there| {
+        create_kms_key(&here).await;
+        here.send("PUT /changed", "").await;
+        for line in ["PUT /bucket?encryption", "PUT /changed?encryption"] {
+            here.send(line, ENCRYPTION).await;
+        }
+        here.sync().await;
+        lose(&here, &there).await;
+        there.send("PUT /bucket?tagging", TAGS).await;
+        let other = ENCRYPTION.replace("<KMSMasterKeyID>payroll</KMSMasterKeyID>", "");
+        there.send("PUT /changed?encryption", &other.replace("aws:kms", "AES256")).await;
+        reunite(&here, &there).await;
+        assert_eq!(here.setting("tagging").await, there.setting("tagging").await);
+        assert!(names_kms_key(&here, "bucket").await && !names_kms_key(&here, "changed").await);
+        let lacking = (site::SiteDifferenceKind::Refused, "leader/settings/bucket".to_owned());
+        assert_eq!(there.problems().await, [lacking]);
+
+        there.wire.cut();
+        create_kms_key(&there).await;
+        there.gateway().sites().sync(false).await.unwrap_err();
+        eventually("the retry", async || names_kms_key(&there, "bucket").await).await;
+        reunite(&here, &there).await;
+        assert!(!names_kms_key(&there, "changed").await);
+        assert_eq!(there.problems().await, []);
+    });
+}
+
+#[test]
+fn a_tier_that_the_follower_lacks_stops_a_switch() {
+    const RULES: &str = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status>\
+        <Transition><Days>30</Days><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
+    async fn define_tier(site: &Site, store: &Site, bucket: &str) {
+        store.send(&format!("PUT /{bucket}"), "").await;
+        let remote = remote_at("http://other.test");
+        let settings = TierSettings { endpoint: remote.endpoint, access_key: remote.access_key, bucket: bucket.to_owned(), ..TierSettings::default() };
+        let body = AddTier { settings, secret_key: remote.secret_key, ca_pem: None, accounts: None, replace: false };
+        site.cluster.admin(0).call(PutTier { name: "GLACIER".to_owned(), body }).await.unwrap();
+    }
+    on_pair(async |here, there| {
+        here.send("PUT /bucket?lifecycle", RULES).await;
+        here.sync().await;
+        assert_eq!(here.problems().await, []);
+        define_tier(&here, &there, "cold").await;
+        assert!(try_switch(&here, all()).await.why.unwrap().contains("no tier GLACIER"));
+        assert_eq!(there.problems().await.len(), 1);
+        define_tier(&there, &here, "colder").await;
+        switch(&here).await;
+    });
+}
+
+/// The name and the key of each event.
+#[derive(Default)]
+struct Receiver(Mutex<Vec<String>>);
+
+impl HttpClient for Receiver {
+    fn send(&self, request: http::Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+        let message: serde_json::Value = serde_json::from_slice(request.body()).unwrap_or_default();
+        for record in message["Records"].as_array().into_iter().flatten() {
+            let parts = [&record["eventName"], &record["s3"]["object"]["key"]];
+            self.0.lock().push(parts.map(|it| it.as_str().unwrap()).join(" "));
+        }
+        Box::pin(async { Ok(http::Response::new(Bytes::new())) })
+    }
+}
+
+#[test]
+fn a_follower_announces_neither_replicas_nor_expiries() {
+    const RULES: &str = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue><Event>s3:ObjectCreated:*</Event>\
+        <Event>s3:LifecycleExpiration:*</Event></QueueConfiguration></NotificationConfiguration>";
+    on_pair(async |here, there| {
+        let (first, second) = (Arc::<Receiver>::default(), Arc::<Receiver>::default());
+        for (site, receiver) in [(&here, &first), (&there, &second)] {
+            for gateway in &site.cluster.gateways.0 {
+                gateway.lock().config.webhook_client = WebhookClient(Some(receiver.clone()));
+            }
+            site.expire("<ID>old</ID><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>").await;
+            let definition = TargetDefinition { url: "http://hook.test/".to_owned(), ..TargetDefinition::default() };
+            let body = AddTarget { definition, ..AddTarget::default() };
+            site.cluster.admin(0).call(PutTarget { name: "hook".to_owned(), body }).await.unwrap();
+        }
+        here.send("PUT /bucket?notification", RULES).await;
+        let mut versions = Vec::new();
+        for body in ["old", "new"] {
+            versions.push(here.send("PUT /bucket/key", body).await);
+            eventually("the copy", async || there.read("key").await == body).await;
+        }
+        let old = format!("key?versionId={}", versions[0]);
+        eventually("the expiry", async || there.read(&old).await == "NoSuchVersion").await;
+        eventually("its event", async || first.0.lock().len() >= 3).await;
+        switch(&here).await;
+        there.send("PUT /bucket/switched", "").await;
+        eventually("an event", async || !second.0.lock().is_empty()).await;
+        assert_eq!(*second.0.lock(), ["ObjectCreated:Put switched"]);
+    });
+}
+
+#[test]
+fn clients_are_told_to_retry_until_a_minute_after_a_switch() {
+    on_pair(async |here, there| {
+        let put = async |site: &Site| site.ask("PUT /bucket/key", &[], "x").await.status().as_u16();
+        assert_eq!((put(&here).await, put(&there).await), (200, 409));
+        for (old, new) in [(&here, &there), (&there, &here)] {
+            assert!(is_writable(old).await && !is_writable(new).await);
+            switch(old).await;
+            assert_eq!((put(old).await, put(new).await), (503, 200));
+        }
+        // The command stops once the buckets have switched.
+        eventually("the handover", async || here.replicator().fail_over(&all()).await.unwrap().outcome == HandoverOutcome::Done).await;
+        assert!(!is_writable(&here).await && is_writable(&there).await);
+        pass_seconds(50).await;
+        assert_eq!(put(&here).await, 503);
+        pass_seconds(10).await;
+        assert_eq!(put(&here).await, 409);
+    });
+}
+
+#[test]
+fn a_follower_that_was_rolled_back_gets_nothing_until_it_is_paired_again() {
+    on_pair(async |here, there| {
+        let key = here.new_key().await;
+        here.sync().await;
+        let complete_before = async || there.replicator().roles().await.unwrap()[0].complete_before_ms;
+        eventually("a report", async || complete_before().await.is_some()).await;
+        let machines = &there.cluster.machines;
+        let images: Vec<_> = machines.iter().map(|it| it.lock().image().unwrap()).collect();
+        here.revoke(&key).await;
+        here.send("PUT /bucket/lost", "lost").await;
+        here.catch_up().await;
+        here.sync().await;
+        for gateway in &there.cluster.gateways.0 {
+            gateway.lock().crash();
+        }
+        for (machine, image) in machines.iter().zip(images) {
+            machine.lock().restore(image).unwrap();
+        }
+        there.restart_gateways().await;
+        here.send("PUT /bucket/new", "secret").await;
+        pass_seconds(20).await;
+        assert!(there.accepts_key(&key).await);
+        assert_eq!(there.read("new").await, "NoSuchKey");
+        assert!(there.pairing().await.is_rolled_back);
+        assert_eq!(complete_before().await, None);
+
+        there.gateway().sites().remove().await.unwrap();
+        pair_up(&here, &there, site::ExistingItems::Remove).await;
+        here.catch_up().await;
+        assert!(!there.accepts_key(&key).await);
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
