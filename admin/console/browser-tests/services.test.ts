@@ -130,8 +130,8 @@ test("a bucket is handed over, and taken back", async () => {
   await act("Create", { Name: "main", ...storeFields(setup) });
   await follow("photos");
   await press("Stand by");
-  await act("Stand by", { "The primary’s remote": "main" });
-  await see("Secondary");
+  await act("Stand by", { "The leader’s remote": "main" });
+  await see(/^Follower$/);
 
   await enter("main", "Replication");
   await inspect("replication");
@@ -144,7 +144,7 @@ test("a bucket is handed over, and taken back", async () => {
   await press("Take over");
   await inspect("take-over");
   await act("Take over", confirmation);
-  await see(/^Primary$/);
+  await see(/^Leader$/);
 });
 
 test("one site follows another", async () => {

@@ -29,7 +29,6 @@ export function LinkCard({ link }: { link: Link }) {
               label={`Actions for ${destinationOf(link)}`}
               actions={{
                 "Compare all keys": can("InspectObjects") && (() => compare(link, mayManage)),
-                "Send what is missing": mayManage && (() => changeLink(link, "resync")),
                 "Repair the destination": mayManage && (() => changeLink(link, "repair")),
                 "Stop replicating": mayManage && (() => changeLink(link, "remove")),
               }}
@@ -71,7 +70,7 @@ function Troubles({ link, mayManage }: { link: Link; mayManage: boolean }) {
       )}
       {faults.length > 0 && (
         <Remark tone="bad" text={`The destination is incomplete: ${faults.join("; ")}.`}>
-          {offer("Send what is missing", "resync")}
+          {offer("Repair", "repair")}
         </Remark>
       )}
       {evidence?.error && evidence.error !== error && (
@@ -88,7 +87,7 @@ function Troubles({ link, mayManage }: { link: Link; mayManage: boolean }) {
       )}
       {parked_keys > 0 && (
         <Remark tone="warn" text={`${count(parked_keys, "key")} cannot be replicated. The others go on.`}>
-          {offer("Retry now", "retry")}
+          {offer("Repair", "repair")}
         </Remark>
       )}
     </>

@@ -58,7 +58,7 @@ export function RoleCard({ bucket, role, links }: Replicated) {
       {role?.is_contested && (
         <Remark
           tone="bad"
-          text="Another site claims to be the newer primary. Let clients write to only one of the two."
+          text="Another site claims to be the newer leader. Let clients write to only one of the two."
         />
       )}
       {role && (

@@ -1,6 +1,6 @@
 import { admin, unwrap } from "../api/admin";
 import { useLive } from "../cluster/queries";
-import { count, dateTime, number } from "../lib/format";
+import { count, dateTime, duration, number } from "../lib/format";
 import { Remark, type State, StateBadge, Subject } from "../services/parts";
 import { useSession } from "../session/session";
 import { ActionMenu, Button } from "../ui/Button";
@@ -8,21 +8,22 @@ import { Card, Facts } from "../ui/layout";
 import { Failure } from "../ui/states";
 import { FilteredTable } from "../ui/Table";
 import { handOver, promote } from "./roleActions";
-import { endPairing, invite, lead, type Site, syncSites } from "./siteActions";
+import { endPairing, endSchedule, invite, lead, type Site, setSchedule, syncSites } from "./siteActions";
 
 const TITLE = "Second site";
 
 const DIFFERENCES = {
   conflict: "The follower has something else under this name",
   changed: "Changed at the follower",
-  refused: "The follower has refused it",
+  refused: "One site lacks it",
   closed: "Closed at the follower",
   own: "Only at the follower",
 };
 
 export function SiteCard() {
   const { data, error } = useLive("site", () => unwrap(admin.GET("/admin/v1/site")));
-  const mayManage = useSession().can("ManageReplication");
+  const { can } = useSession();
+  const mayManage = can("ManageReplication");
   if (error)
     return (
       <Card title={TITLE}>
@@ -30,7 +31,16 @@ export function SiteCard() {
       </Card>
     );
   if (!data) return null;
-  const { site } = data;
+  const { site, schedule } = data;
+  const snapshots = (
+    <Remark
+      tone="info"
+      text={`Snapshots of all buckets while this site follows: ${schedule ? `every ${duration(schedule.every_seconds)}, keeping ${schedule.keep}` : "none"}.`}
+    >
+      {can("ManageSnapshots") && <Button onPress={() => setSchedule(schedule)}>Schedule snapshots</Button>}
+      {can("ManageSnapshots") && schedule && <Button onPress={endSchedule}>End schedule</Button>}
+    </Remark>
+  );
   if (!site)
     return (
       <Card
@@ -40,11 +50,13 @@ export function SiteCard() {
           mayManage && (
             <>
               <Button onPress={invite}>Follow a site</Button>
-              <Button onPress={() => lead()}>Lead a site</Button>
+              <Button onPress={() => lead(schedule !== null)}>Lead a site</Button>
             </>
           )
         }
-      />
+      >
+{snapshots}
+</Card>
     );
   return (
     <Card
@@ -62,6 +74,7 @@ export function SiteCard() {
       }
     >
       {site.role !== "invited" && <Details site={site} />}
+{snapshots}
     </Card>
   );
 }
@@ -73,7 +86,7 @@ function SiteMenu({ site }: { site: Site }) {
       label="Actions for the second site"
       actions={{
         "Compare now": leads && syncSites,
-        "Change options": leads && (() => lead(site)),
+        "Change options": leads && (() => lead(site.has_schedule, site)),
         "Hand over": leads && (() => handOver()),
         "Take over": site.role === "following" && (() => promote()),
         [site.role === "invited" ? "Withdraw the invitation" : "End the pairing"]: () => endPairing(site),
@@ -117,13 +130,14 @@ function Details({ site }: { site: Site }) {
           Buckets: number(site.buckets),
           "Users, keys and policies": number(site.identities),
           Waiting: site.buckets_unlinked > 0 && count(site.buckets_unlinked, "bucket"),
+          "Replaced at the follower": site.replaced.join(", "),
           "Left out": site.options.exclude.join(", "),
         }}
       />
       <FilteredTable
         label="Differences"
         rows={site.differences}
-        rowKey={({ name, kind }) => `${name} ${kind}`}
+        rowKey={({ name, kind, detail }) => `${name} ${kind} ${detail}`}
         empty={null}
         columns={[
           {

@@ -1,4 +1,4 @@
-import { admin, type Schemas, unwrap } from "../api/admin";
+import { admin, unwrap } from "../api/admin";
 import { ringfort } from "../lib/command";
 import { href, navigate } from "../lib/route";
 import { BucketField, given, MoreOptions } from "../services/fields";
@@ -78,27 +78,16 @@ export function replicate(all: Remote[], bucket?: string): void {
 }
 
 const CHANGES = {
-  retry: {
-    title: "Retry the failing keys?",
-    submit: "Retry",
-    effect: "They are tried now, instead of within ten minutes.",
-  },
   resume: {
     title: "Resume replication?",
     submit: "Resume",
     effect:
       "A recovery can lose versions that the destination still has, so compare all keys first. Nothing is removed there because it is missing here.",
   },
-  resync: {
-    title: "Send what is missing?",
-    submit: "Send",
-    effect:
-      "Every key is looked at again. The destination gets the versions that it lacks, even those that somebody has deleted there on purpose.",
-  },
   repair: {
     title: "Repair the destination?",
     submit: "Repair",
-    effect: "The destination is created again if it is gone, gets versioning, and receives what it lacks.",
+    effect: "Failing keys are retried, and the destination gets what it lacks, even versions that somebody has deleted there on purpose. If it is gone, it is created again.",
   },
   remove: {
     title: "Stop replicating?",
@@ -109,7 +98,7 @@ const CHANGES = {
   },
 };
 
-export function changeLink(link: Link, action: Schemas["LinkAction"]) {
+export function changeLink(link: Link, action: keyof typeof CHANGES) {
   const [bucket, target] = [link.bucket, destinationOf(link)];
   openAction({
     ...CHANGES[action],

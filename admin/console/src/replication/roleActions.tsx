@@ -32,10 +32,10 @@ export const standBy = (bucket?: string) =>
   openAction({
     title: `Let ${bucket ?? "all copies"} stand by?`,
     submit: "Stand by",
-    effect: "Clients can then only read here, and the primary may hand over to this site.",
+    effect: "Clients can then only read here, and the leader may hand over to this site.",
     fields: (
       <PeerField
-        label="The primary’s remote"
+        label="The leader’s remote"
         isRequired
         hint="The way back: create it under Remotes first. Write REMOTE/BUCKET if the bucket has another name there."
       />
@@ -97,12 +97,12 @@ export const promote = (role?: Role) =>
     done: "This site accepts writes. Point the clients here",
     confirm: role?.bucket ?? "all",
     effect:
-      "This site becomes the primary without asking the other, so its latest writes may be missing here. The other site turns read-only once it hears of this. If it still works, hand over there instead: that loses nothing.",
+      "This site becomes the leader without asking the other, so its latest writes may be missing here. The other site turns read-only once it hears of this. If it still works, hand over there instead: that loses nothing.",
     fields: (
       <>
         <WhatIsHere bucket={role?.bucket} />
         {!role?.peer && (
-          <PeerField label="The old primary’s remote" hint="Optional. Changes are replicated there once it returns." />
+          <PeerField label="The old leader’s remote" hint="Optional. Changes are replicated there once it returns." />
         )}
       </>
     ),
@@ -133,7 +133,7 @@ export const clearRole = (bucket: string) =>
     submit: "Remove role",
     isDestructive: true,
     effect:
-      "The bucket then accepts both writes and replicas, so nothing keeps clients from writing at both sites. Do this at the primary first, then at the secondary.",
+      "The bucket then accepts both writes and replicas, so nothing keeps clients from writing at both sites. Do this at the leader first, then at the follower.",
     command: command("role", bucket, { clear: true }),
     onSubmit: () => unwrap(admin.POST("/admin/v1/failover/clear", { body: selection(bucket) })),
   });

@@ -13,6 +13,7 @@ import {
   shownUrl,
 } from "../services/fields";
 import { Remark, showResult } from "../services/parts";
+import { askForSchedule, type Schedule } from "../snapshots/actions";
 import { openAction, type Progress } from "../ui/Action";
 import { Checkbox, Field, Select, TypeToConfirm } from "../ui/fields";
 import { Snippet } from "../ui/Snippet";
@@ -60,7 +61,19 @@ export const invite = () =>
     },
   });
 
-export function lead(site?: Site) {
+export const setSchedule = (schedule: Schedule | null) =>
+  askForSchedule(schedule, "site schedule", [], (body) => unwrap(admin.PUT("/admin/v1/site/schedule", { body })));
+
+export const endSchedule = () =>
+  openAction({
+    title: "End this site’s schedule?",
+    submit: "End schedule",
+    effect: "Its snapshots stay. If deletions follow, a stolen key can erase newer objects at both sites.",
+    command: ringfort("site schedule", [], { off: true }),
+    onSubmit: () => unwrap(admin.DELETE("/admin/v1/site/schedule")),
+  });
+
+export function lead(hasSchedule: boolean, site?: Site) {
   const old = site?.options;
   openAction({
     title: old ? "Change the pairing" : "Lead another site",
@@ -107,6 +120,8 @@ export function lead(site?: Site) {
             label="Deleting a version for good deletes its copy too"
             name="version_deletes"
             defaultChecked={old?.version_deletes}
+            disabled={!hasSchedule && !old?.version_deletes}
+            hint="First choose “Schedule snapshots” at both sites. A purge takes what was written since the follower’s last snapshot."
           />
         </MoreOptions>
       </>

@@ -63,11 +63,11 @@ export function linkState(link: Link): State {
 
 const ROLES: Record<Role["role"], State> = {
   copy: ["neutral", "Copy"],
-  primary: ["neutral", "Primary"],
+  primary: ["neutral", "Leader"],
   "handing-over": ["accent", "Handing over"],
-  secondary: ["info", "Secondary"],
-  deposed: ["bad", "Deposed"],
+  secondary: ["info", "Follower"],
+  deposed: ["bad", "Taken over"],
   retired: ["neutral", "Handed over"],
 };
 
-export const roleState = (role: Role): State => (role.is_contested ? ["bad", "Two primaries"] : ROLES[role.role]);
+export const roleState = (role: Role): State => (role.is_contested ? ["bad", "Two leaders"] : ROLES[role.role]);

@@ -50,7 +50,14 @@ export const deleteSnapshot = (name: string, snapshot: string) =>
       unwrap(admin.DELETE("/admin/v1/buckets/{name}/snapshots/{snapshot}", { params: { path: { name, snapshot } } })),
   });
 
-export function editSchedule(bucket: string, schedule: Received<"SnapshotSchedule"> | null) {
+export const editSchedule = (bucket: string, schedule: Schedule | null) =>
+  askForSchedule(schedule, "snapshot schedule set", [bucket], (body) =>
+    unwrap(admin.PUT("/admin/v1/buckets/{name}/snapshot-schedule", { ...inBucket(bucket), body })),
+  );
+
+export type Schedule = Received<"SnapshotSchedule">;
+
+export function askForSchedule(schedule: Schedule | null, command: string, args: string[], save: (body: Schedule) => Promise<unknown>) {
   const { every_seconds, keep } = schedule ?? { every_seconds: UNITS.d, keep: 7 };
   const [unit, seconds] = Object.entries(UNITS).find(([, seconds]) => every_seconds % seconds === 0) ?? ["s", 1];
   const secondsOf = (values: FormValues) =>
@@ -84,17 +91,11 @@ export function editSchedule(bucket: string, schedule: Received<"SnapshotSchedul
       </div>
     ),
     command: (values) =>
-      ringfort("snapshot schedule set", [bucket], {
+      ringfort(command, args, {
         every: values.text("every") + values.text("unit"),
         keep: values.text("keep"),
       }),
-    onSubmit: (values) =>
-      unwrap(
-        admin.PUT("/admin/v1/buckets/{name}/snapshot-schedule", {
-          ...inBucket(bucket),
-          body: { every_seconds: secondsOf(values), keep: Number(values.text("keep")) },
-        }),
-      ),
+    onSubmit: (values) => save({ every_seconds: secondsOf(values), keep: Number(values.text("keep")) }),
   });
 }
 
