@@ -17,7 +17,7 @@ from harness.process import wait_until
 from harness.sites import Line, add_remote
 
 BUCKETS = ("photos", "logs")
-REFUSED = (409, "InvalidBucketState")
+REFUSED, SWITCHING = (409, "InvalidBucketState"), (503, "SlowDown")
 
 
 class Writers:
@@ -128,7 +128,7 @@ def test_two_sites_switch_and_lose_only_what_they_report(tmp_path, set_up):
                 stores[old].ringfort("replication", "failover", "--all", timeout_seconds=180)
                 writers.wait_at(1 - old)
             print(f"{what}: {writers.pause_since(began):.1f} s without writes")
-            assert error_of(writers.clients[old].put_object, Bucket="photos", Key="late", Body=b"") == REFUSED
+            assert error_of(writers.clients[old].put_object, Bucket="photos", Key="late", Body=b"") in (SWITCHING, REFUSED)
 
         def assert_both_have_everything(primary):
             stores[primary].ringfort("replication", "status", "--wait", timeout_seconds=180)

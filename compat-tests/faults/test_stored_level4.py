@@ -182,9 +182,9 @@ def the_clone_resumes(server):
 
 
 def the_pair_goes_on(server, other):
-    def replicates(primary, secondary, bucket, key):
+    def replicates(primary, secondary, bucket, key, refusal=(409, "InvalidBucketState")):
         primary.put_object(Bucket=bucket, Key=key, Body=b"new")
-        assert error_of(secondary.put_object, Bucket=bucket, Key="refused") == (409, "InvalidBucketState")
+        assert error_of(secondary.put_object, Bucket=bucket, Key="refused") == refusal
         wait_until(lambda: read(secondary, bucket, key) == b"new", f"the replica of {bucket}/{key}", 120, 0.25)
 
     server.ringfort("key", "delete", "reader-key")
@@ -192,4 +192,4 @@ def the_pair_goes_on(server, other):
     assert read(client_of(other, "reader-key"), "followed", "later") == b"InvalidAccessKeyId"
     replicates(other.s3(), server.s3(), "switched", "later")
     other.ringfort("replication", "failback", "switched")
-    replicates(server.s3(), other.s3(), "switched", "back")
+    replicates(server.s3(), other.s3(), "switched", "back", (503, "SlowDown"))

@@ -88,7 +88,7 @@ impl RouteTable {
             rule,
             handler,
             limits: Limits::DEFAULT,
-is_followed: false,
+            is_followed: false,
         });
         self
     }

@@ -9,8 +9,8 @@ use axum::response::Response;
 use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
-    DeleteSite, DeleteSiteSchedule, PutSiteSchedule, SiteRole, GetSite, PostSiteInvitation, PostSiteSync, PutSite, SiteInfo, SiteInvitation,
-    SiteStatus,
+    DeleteSite, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync, PutSite,
+    PutSiteSchedule, SiteInfo, SiteInvitation, SiteRole, SiteStatus,
 };
 use ringfort_site::SiteError;
 use std::time::Duration;
@@ -72,17 +72,28 @@ pub(crate) async fn remove(
     Ok(state.sites.status().await?)
 }
 
-pub(crate) async fn set_schedule(state: AdminState, caller: Caller, PutSiteSchedule { body }: PutSiteSchedule) -> Result<SiteStatus, ApiError> {
+pub(crate) async fn set_schedule(
+    state: AdminState,
+    caller: Caller,
+    PutSiteSchedule { body }: PutSiteSchedule,
+) -> Result<SiteStatus, ApiError> {
     body.check().map_err(ApiError::invalid)?;
     let (every_seconds, keep) = (body.every_seconds, body.keep);
-    let schedule = ringfort_catalog::SnapshotSchedule { every_seconds, keep };
+    let schedule = ringfort_catalog::SnapshotSchedule {
+        every_seconds,
+        keep,
+    };
     state.catalog.set_site_schedule(Some(schedule)).await?;
     let value = format!("every {every_seconds} s, keep {keep}");
     caller.changed("", "PutSiteSchedule", "", &value);
     Ok(state.sites.status().await?)
 }
 
-pub(crate) async fn end_schedule(state: AdminState, caller: Caller, _: DeleteSiteSchedule) -> Result<SiteStatus, ApiError> {
+pub(crate) async fn end_schedule(
+    state: AdminState,
+    caller: Caller,
+    _: DeleteSiteSchedule,
+) -> Result<SiteStatus, ApiError> {
     state.catalog.set_site_schedule(None).await?;
     caller.changed("", "DeleteSiteSchedule", "", "");
     Ok(state.sites.status().await?)

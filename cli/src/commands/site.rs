@@ -3,8 +3,8 @@
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
 use crate::commands::output::{moment, print_json, print_table, printable, span};
-use crate::commands::snapshot::schedule::parse_period;
 use crate::commands::quota::{self, Limit};
+use crate::commands::snapshot::schedule::parse_period;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use crate::input::text;
@@ -12,9 +12,9 @@ use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::site::{
-    AddSite, DeleteSite, DeleteSiteSchedule, PutSiteSchedule, ExistingItems, GetSite, InviteSite, PostSiteInvitation, PostSiteSync,
-    PutSite, SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus,
-    SyncSite,
+    AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite,
+    PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, SiteDifference, SiteDifferenceKind,
+    SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
 use ringfort_wire::task::boxed;
@@ -132,10 +132,15 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
             show(&admin, &status)
         }
         SiteCommand::Sync { overwrite, admin } => sync(&admin, &admin.client()?, overwrite).await,
-        SiteCommand::Schedule { every, keep, admin, .. } => {
+        SiteCommand::Schedule {
+            every, keep, admin, ..
+        } => {
             let status = match every.zip(keep) {
                 Some((every_seconds, keep)) => {
-                    let body = SnapshotSchedule { every_seconds, keep };
+                    let body = SnapshotSchedule {
+                        every_seconds,
+                        keep,
+                    };
                     admin.call_strict(PutSiteSchedule { body }).await?
                 }
                 None => admin.call_strict(DeleteSiteSchedule {}).await?,
@@ -151,7 +156,9 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
 }
 
 fn print_schedule(status: &SiteStatus) {
-    let words = status.schedule.map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
+    let words = status
+        .schedule
+        .map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
     let words = words.as_deref().unwrap_or("none");
     anstream::println!("snapshots while this site follows: {words}");
 }
@@ -293,7 +300,7 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
         print_json(status)?;
     } else if let Some(site) = &status.site {
         print_lines(&describe(site));
-print_schedule(status);
+        print_schedule(status);
         if !site.differences.is_empty() {
             print_table(
                 &["ITEM", "DIFFERENCE"],

@@ -119,7 +119,7 @@ impl AdminClient {
             token: token.to_owned(),
             is_secure,
             http: Arc::new(PooledClient::new(None, Proxies::Never)),
-warn: |_| (),
+            warn: |_| (),
         })
     }
 

@@ -181,12 +181,20 @@ impl SiteInfo {
     pub fn obstacle(&self, bucket: Option<&str>) -> Option<String> {
         let is_meant = |item: &str| bucket.is_none_or(|it| item.rsplit('/').next() == Some(it));
         let mut differences = self.differences.iter();
-        let SiteDifference { kind, name, detail } = differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
+        let SiteDifference { kind, name, detail } =
+            differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
         let remedy = match kind {
-            SiteDifferenceKind::Conflict => "the follower has something else under this name. Remove that".to_owned(),
-            _ => format!("{}. Define what is missing at the site that lacks it", detail.trim_end_matches('.')),
+            SiteDifferenceKind::Conflict => {
+                "the follower has something else under this name. Remove that".to_owned()
+            }
+            _ => format!(
+                "{}. Define what is missing at the site that lacks it",
+                detail.trim_end_matches('.')
+            ),
         };
-        Some(format!("{name} differs between the sites: {remedy}, and run `ringfort site sync` at the leader"))
+        Some(format!(
+            "{name} differs between the sites: {remedy}, and run `ringfort site sync` at the leader"
+        ))
     }
 }
 

@@ -70,7 +70,8 @@ impl Bucket {
 
     fn is_switching(&self, now_ms: u64) -> bool {
         let is_recent = |then_ms: u64| then_ms.abs_diff(now_ms) < SWITCH_GRACE_MS;
-        self.role_state() == Some(RoleState::HandingOver) || self.handed_over_ms.is_some_and(is_recent)
+        self.role_state() == Some(RoleState::HandingOver)
+            || self.handed_over_ms.is_some_and(is_recent)
     }
 
     /// Whether lifecycle rules may act. They wait while the bucket may hold the only copy of a change that its successor needs.
@@ -116,7 +117,8 @@ impl BucketRecord {
     pub(super) fn with_role(mut self, role: Option<&BucketRole>) -> Self {
         let was_fenced = matches!(self.role(), Ok(Some(it)) if it.state == RoleState::HandingOver);
         let handed_over = role.filter(|it| was_fenced && it.state == RoleState::Secondary);
-        self.extensions.set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
+        self.extensions
+            .set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
         self.extensions.set(ROLE, role);
         self
     }

@@ -65,6 +65,7 @@ mod token_key;
 mod unconfirmed;
 mod versioning;
 
+pub use bucket_role::SWITCHING;
 pub use buckets::{BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};
 pub use clones::{CloneEnd, CloneJob, CloneProgress, CloneRecord};
 pub use closed_buckets::BucketOrigin;
@@ -105,7 +106,6 @@ pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
-pub use bucket_role::SWITCHING;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
 pub use snapshot_schedule::{ScheduleJob, ScheduleProgress};
 pub use tier_ledger::LedgerRegister;

@@ -221,7 +221,10 @@ impl Catalog {
     /// # Errors
     /// As [`Catalog::bucket_fresh`].
     #[boxed]
-    pub async fn refused_settings(&self, name: &BucketName) -> Result<Option<Vec<u8>>, CatalogError> {
+    pub async fn refused_settings(
+        &self,
+        name: &BucketName,
+    ) -> Result<Option<Vec<u8>>, CatalogError> {
         let record = self.settled_bucket(name).await?.record;
         Ok(record.and_then(|it| it.extensions.bytes(REFUSED).map(<[u8]>::to_vec)))
     }
@@ -231,7 +234,11 @@ impl Catalog {
     /// # Errors
     /// As [`Catalog::set_setting`].
     #[boxed]
-    pub async fn set_refused_settings(&self, bucket: &Bucket, encoded: Option<Vec<u8>>) -> Result<(), CatalogError> {
+    pub async fn set_refused_settings(
+        &self,
+        bucket: &Bucket,
+        encoded: Option<Vec<u8>>,
+    ) -> Result<(), CatalogError> {
         let encoded = encoded.filter(|_| self.level() >= Some(Level(5)));
         self.set_setting(bucket, REFUSED, encoded).await
     }

@@ -25,7 +25,10 @@ impl Catalog {
     /// # Errors
     /// If the feature level is too low, or the register could not be changed.
     #[boxed]
-    pub async fn set_site_schedule(&self, new: Option<SnapshotSchedule>) -> Result<(), CatalogError> {
+    pub async fn set_site_schedule(
+        &self,
+        new: Option<SnapshotSchedule>,
+    ) -> Result<(), CatalogError> {
         if new.is_some() {
             level::require("a site's schedule", LEVEL, self.level())?;
         }

@@ -410,7 +410,7 @@ mod tests {
                 import: None,
                 feed: Default::default(),
                 handed_over_ms: None,
-snapshot_schedule: None,
+                snapshot_schedule: None,
                 snapshots: Default::default(),
                 as_of: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),

@@ -67,7 +67,7 @@ impl Sites {
                 scanned: parking_lot::Mutex::default(),
                 holder: tokio::sync::Mutex::new(holder),
                 gate: gate::GateState::default(),
-writable: tokio::sync::Mutex::default(),
+                writable: tokio::sync::Mutex::default(),
             }),
         }
     }

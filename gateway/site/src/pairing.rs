@@ -38,13 +38,18 @@ impl Sites {
         Ok(SiteStatus {
             cluster_id: self.identity().0,
             site: pairing.map(|it| self.describe(it, schedule.is_some())),
-            schedule: schedule.map(|it| SnapshotSchedule { every_seconds: it.every_seconds, keep: it.keep }),
+            schedule: schedule.map(|it| SnapshotSchedule {
+                every_seconds: it.every_seconds,
+                keep: it.keep,
+            }),
         })
     }
 
     fn describe(&self, pairing: Pairing, has_schedule: bool) -> SiteInfo {
         let (mut report, now_ms) = (pairing.report, self.now_ms());
-        let notes = report.differences.extract_if(.., |it| it.name.starts_with(REPLACED));
+        let notes = report
+            .differences
+            .extract_if(.., |it| it.name.starts_with(REPLACED));
         let replaced = notes.map(|it| it.name.replacen(REPLACED, "", 1)).collect();
         let then_ms = report.compared_ms.unwrap_or(pairing.since_ms);
         SiteInfo {
@@ -66,8 +71,8 @@ impl Sites {
             identities: report.identities,
             differences: report.differences,
             differences_omitted: report.differences_omitted,
-replaced,
-has_schedule,
+            replaced,
+            has_schedule,
         }
     }
 

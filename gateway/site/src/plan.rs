@@ -57,7 +57,11 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
     let is_revoked = matches!(kind_of(name), "key" | "user")
         && agreed.is_some()
-        && follower.is_none_or(|it| it.state == State::Inactive && Some(it.digest) != agreed && leader.state != State::Inactive);
+        && follower.is_none_or(|it| {
+            it.state == State::Inactive
+                && Some(it.digest) != agreed
+                && leader.state != State::Inactive
+        });
     if leader.state == State::Unreadable {
         Verdict::Differs(SiteDifferenceKind::Refused)
     } else if state == Some(State::Local) {
@@ -78,7 +82,8 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
 pub(crate) fn replaces_change(facts: Facts) -> bool {
     let own = facts.follower.map(|it| it.digest);
     // A new bucket has settings before it gets the leader's.
-    let is_changed = own != facts.agreed && (facts.agreed.is_some() || facts.follower.is_some_and(|it| it.origin.is_none()));
+    let is_changed = own != facts.agreed
+        && (facts.agreed.is_some() || facts.follower.is_some_and(|it| it.origin.is_none()));
     is_changed && facts.leader.is_some_and(|it| Some(it.digest) != own) && !facts.overwrites
 }
 
@@ -142,8 +147,8 @@ mod tests {
             (USER, [1, 0, 1], State::Plain, Differs(Changed)),
             (USER, [0, 1, 0], State::Plain, Differs(Own)),
             (USER, [2, 0, 1], State::Plain, Differs(Changed)),
-(USER, [3, 2, 1], State::Inactive, Differs(Changed)),
-(USER, [2, 1, 1], State::Inactive, Copy),
+            (USER, [3, 2, 1], State::Inactive, Differs(Changed)),
+            (USER, [2, 1, 1], State::Inactive, Copy),
             ("key/a", [2, 0, 1], State::Plain, Differs(Changed)),
             ("key/a", [3, 2, 1], State::Inactive, Differs(Changed)),
             ("key/a", [2, 1, 1], State::Inactive, Copy),

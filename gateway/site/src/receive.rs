@@ -116,7 +116,8 @@ impl Sites {
         self.in_turn(turn, |pairing| {
             pairing.pending.extend(names());
             pairing.report.clone_from(&report);
-        }).await?;
+        })
+        .await?;
 
         for stage in changes.chunk_by(|one, other| one.stage == other.stage) {
             let (mut names, mut writes) = (Vec::new(), Vec::new());
@@ -138,7 +139,11 @@ impl Sites {
                 work.differs(refusal);
             }
         }
-        let notes: Vec<_> = report.notes().filter(|_| !offer.overwrites).cloned().collect();
+        let notes: Vec<_> = report
+            .notes()
+            .filter(|_| !offer.overwrites)
+            .cloned()
+            .collect();
         self.finish(turn, stored, work, notes).await
     }
 
@@ -147,7 +152,7 @@ impl Sites {
         turn: &Pairing,
         stored: Option<Ledger>,
         work: Work<'_>,
-notes: Vec<SiteDifference>,
+        notes: Vec<SiteDifference>,
     ) -> Result<Outcome, SiteError> {
         let waiting: BTreeSet<&str> = work.waiting().collect();
         let (agreed, outcome) = work.finish(notes, self.now_ms());

@@ -67,13 +67,23 @@ pub(crate) struct Report {
 impl Report {
     /// The notes about changes at the follower that the leader's have replaced. Each report hands them on to the next.
     pub(crate) fn notes(&self) -> impl Iterator<Item = &SiteDifference> {
-        self.differences.iter().filter(|it| it.name.starts_with(REPLACED))
+        self.differences
+            .iter()
+            .filter(|it| it.name.starts_with(REPLACED))
     }
 
     /// A note has a kind that older releases know, and take for no problem.
     pub(crate) fn note_replaced(&mut self, item: &str) {
-        let item = if self.notes().count() < DIFFERENCES_MAX { item } else { "and more" };
-        let note = difference(SiteDifferenceKind::Own, &format!("{REPLACED}{item}"), String::new());
+        let item = if self.notes().count() < DIFFERENCES_MAX {
+            item
+        } else {
+            "and more"
+        };
+        let note = difference(
+            SiteDifferenceKind::Own,
+            &format!("{REPLACED}{item}"),
+            String::new(),
+        );
         if !self.differences.contains(&note) {
             self.differences.push(note);
         }

@@ -34,14 +34,19 @@ ringfort_pins::pin_json!(RefusedSettings);
 
 /// The offered settings of which some are only saved, according to `own`.
 pub(crate) fn saved_in<'a>(own: &'a Inventory, offered: &Inventory) -> Vec<&'a str> {
-    let saved = own.iter().filter(|(name, it)| it.state == State::Loose && name.starts_with(SETTINGS) && offered.contains_key(*name));
+    let saved = own.iter().filter(|(name, it)| {
+        it.state == State::Loose && name.starts_with(SETTINGS) && offered.contains_key(*name)
+    });
     saved.map(|(name, _)| name.as_str()).collect()
 }
 
 impl Sites {
     /// The settings that a bucket should have. If some are saved, also those that it still lacks.
     #[boxed]
-    pub(crate) async fn wanted_settings(&self, name: &BucketName) -> Result<(BucketSetup, Option<Vec<BucketSetting>>), SiteError> {
+    pub(crate) async fn wanted_settings(
+        &self,
+        name: &BucketName,
+    ) -> Result<(BucketSetup, Option<Vec<BucketSetting>>), SiteError> {
         // A retry sets a setting before it drops the saved one. In this order, one of the two reads finds it.
         let saved = self.catalog.refused_settings(name).await?;
         let bucket = self.catalog.require_bucket(name.as_str()).await?;
@@ -60,7 +65,12 @@ impl Sites {
 
     /// Replaces the saved settings with the refused ones of `wanted`. Returns the reasons.
     #[boxed]
-    pub(crate) async fn save_refused(&self, name: &BucketName, wanted: &BucketSetup, refusals: Vec<(BucketSetting, String)>) -> Result<Option<String>, SiteError> {
+    pub(crate) async fn save_refused(
+        &self,
+        name: &BucketName,
+        wanted: &BucketSetup,
+        refusals: Vec<(BucketSetting, String)>,
+    ) -> Result<Option<String>, SiteError> {
         let bucket = self.catalog.require_bucket(name.as_str()).await?;
         let actual = BucketSetup::of(&bucket, &self.catalog.bucket_tags(&bucket).await?);
         let (mut saved, mut reasons) = (RefusedSettings::default(), Vec::new());
@@ -73,16 +83,24 @@ impl Sites {
         // One bucket whose settings are too large must not hold up the site.
         let stored = self.catalog.set_refused_settings(&bucket, encoded).await;
         reasons.extend(stored.err().map(|it| it.to_string()));
-        Ok((!reasons.is_empty()).then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
+        Ok((!reasons.is_empty())
+            .then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
     }
 
     /// Tries the saved settings of these items again, and returns those that are still refused.
-    pub(crate) async fn retry_settings(&self, items: Vec<&str>) -> Result<Vec<SiteDifference>, SiteError> {
+    pub(crate) async fn retry_settings(
+        &self,
+        items: Vec<&str>,
+    ) -> Result<Vec<SiteDifference>, SiteError> {
         let mut retries = Vec::new();
         for item in items {
             retries.push(self.retry_item(item).boxed());
         }
-        run_all(retries).await.into_iter().filter_map(Result::transpose).collect()
+        run_all(retries)
+            .await
+            .into_iter()
+            .filter_map(Result::transpose)
+            .collect()
     }
 
     async fn retry_item(&self, item: &str) -> Result<Option<SiteDifference>, SiteError> {
@@ -105,21 +123,39 @@ impl Sites {
 
     /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.
     #[boxed]
-    pub(crate) async fn refusals(&self, offer: &Offer, own: &Inventory) -> Result<Vec<SiteDifference>, SiteError> {
+    pub(crate) async fn refusals(
+        &self,
+        offer: &Offer,
+        own: &Inventory,
+    ) -> Result<Vec<SiteDifference>, SiteError> {
         let mut refusals = self.retry_settings(saved_in(own, &offer.inventory)).await?;
         let (tiers, layout) = (self.tiers().await?, self.catalog.coordinator().layout());
-        let mut lacking: Vec<&str> = offer.items.keys().filter_map(|it| it.strip_prefix(TIER)).collect();
-        lacking.retain(|class| !tiers.contains(*class) && layout.iter().all(|it| it.home_for(ClassName::parse(class)) == it.home_for(None)));
+        let mut lacking: Vec<&str> = offer
+            .items
+            .keys()
+            .filter_map(|it| it.strip_prefix(TIER))
+            .collect();
+        lacking.retain(|class| {
+            !tiers.contains(*class)
+                && layout
+                    .iter()
+                    .all(|it| it.home_for(ClassName::parse(class)) == it.home_for(None))
+        });
         if lacking.is_empty() {
             return Ok(refusals);
         }
         for bucket in self.catalog.list_buckets().await? {
             let item = format!("{SETTINGS}{}", bucket.name.as_str());
             let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
-            for transition in rules.filter(|it| it.is_enabled).flat_map(|it| &it.transitions) {
+            for transition in rules
+                .filter(|it| it.is_enabled)
+                .flat_map(|it| &it.transitions)
+            {
                 let class = transition.class.as_str();
                 if lacking.contains(&class) && offer.inventory.contains_key(&item) {
-                    let why = format!("lifecycle: there is no tier {class}, so cold objects stay on the disks");
+                    let why = format!(
+                        "lifecycle: there is no tier {class}, so cold objects stay on the disks"
+                    );
                     refusals.push(difference(Refused, &item, why));
                 }
             }

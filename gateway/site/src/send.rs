@@ -50,7 +50,10 @@ impl Sites {
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted))
                     .await?
             };
-            for mut refusal in self.retry_settings(saved_in(&scan.inventory, &offer.inventory)).await? {
+            for mut refusal in self
+                .retry_settings(saved_in(&scan.inventory, &offer.inventory))
+                .await?
+            {
                 refusal.name.insert_str(0, LEADER);
                 offer.refused.push(refusal);
             }

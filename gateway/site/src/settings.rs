@@ -35,7 +35,10 @@ ringfort_pins::pin_json!(SentSettings);
 
 impl Sites {
     /// The settings that the bucket should have, and whether it has refused some.
-    pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<(String, bool), SiteError> {
+    pub(crate) async fn export_settings(
+        &self,
+        bucket: &Bucket,
+    ) -> Result<(String, bool), SiteError> {
         let (wanted, refused) = self.wanted_settings(&bucket.name).await?;
         let setup = BucketSetup {
             shards: None,

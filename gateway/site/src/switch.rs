@@ -46,15 +46,24 @@ impl Sites {
     /// # Errors
     /// If the follower cannot be brought up to date.
     #[boxed]
-    pub async fn prepare_handover(&self, request: &RoleChange) -> Result<Option<(HandoverOutcome, String)>, SiteError> {
+    pub async fn prepare_handover(
+        &self,
+        request: &RoleChange,
+    ) -> Result<Option<(HandoverOutcome, String)>, SiteError> {
         let bucket = request.bucket.as_deref();
-        let is_to_site = request.peer.iter().all(|it| it.split('/').next() == Some(SITE_REMOTE));
+        let is_to_site = request
+            .peer
+            .iter()
+            .all(|it| it.split('/').next() == Some(SITE_REMOTE));
         let leads = |it: Pairing| it.is_leading && !bucket.is_some_and(|name| it.excludes(name));
         if !is_to_site || !self.paired().await?.is_some_and(leads) {
             return Ok(None);
         }
-        let task = Task { overwrites: false, adds_links: request.all };
-self.work_in_turn(task).await?;
+        let task = Task {
+            overwrites: false,
+            adds_links: request.all,
+        };
+        self.work_in_turn(task).await?;
         let site = self.status().await?.site.ok_or(SiteError::Busy)?;
         if let Some(why) = site.obstacle(bucket).filter(|_| !request.force) {
             return Ok(Some((HandoverOutcome::Blocked, why)));

@@ -198,7 +198,11 @@ impl<'a> Work<'a> {
     }
 
     /// Returns the next ledger, and the answer.
-    pub(crate) fn finish(self, notes: Vec<SiteDifference>, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
+    pub(crate) fn finish(
+        self,
+        notes: Vec<SiteDifference>,
+        now_ms: u64,
+    ) -> (BTreeMap<u64, u64>, Outcome) {
         let offered = || self.offer.inventory.keys();
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
@@ -211,7 +215,7 @@ impl<'a> Work<'a> {
             compared_ms: Some(now_ms),
             buckets: buckets.saturating_sub(self.conflicts.len()) as u64,
             identities: offered().filter(|it| bucket_of(it).is_none()).count() as u64,
-differences: listed,
+            differences: listed,
             differences_omitted: self.differences.len().saturating_sub(DIFFERENCES_MAX) as u64,
             conflicts: self.conflicts.clone(),
         });

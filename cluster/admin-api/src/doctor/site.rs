@@ -147,7 +147,11 @@ impl SiteInfo {
             note(FindingCode::SiteUnprotected, ABOUT, what.to_owned(), remedy)
         });
         let findings = stuck.into_iter().chain(differences);
-        findings.chain(self.unsent_buckets()).chain(replaced).chain(unprotected).collect()
+        findings
+            .chain(self.unsent_buckets())
+            .chain(replaced)
+            .chain(unprotected)
+            .collect()
     }
 
     /// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.

@@ -76,7 +76,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         feed: Default::default(),
         snapshots: Default::default(),
         handed_over_ms: None,
-snapshot_schedule: None,
+        snapshot_schedule: None,
         as_of: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }

@@ -5,8 +5,8 @@
 
 use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
-use ringfort_catalog::{Bucket, SWITCHING};
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, SWITCHING};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;

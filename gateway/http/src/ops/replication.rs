@@ -49,10 +49,15 @@ pub(super) async fn receive_replica(
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
     }
     if request.key.as_ref().is_some_and(|it| it.is_of_peer_site())
-        && let Some(Ok(seen)) = request.routed.query.get(SITE_REVISION).map(str::parse::<u64>)
+        && let Some(Ok(seen)) = request
+            .routed
+            .query
+            .get(SITE_REVISION)
+            .map(str::parse::<u64>)
     {
         let detected = request.gateway.sites().detect_rollback(seen).await;
-        let is_rolled_back = detected.map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
+        let is_rolled_back = detected
+            .map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
         // A bucket that was promoted all the same must still tell the old leader so.
         if is_rolled_back && !bucket.accepts_writes() {
             let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";

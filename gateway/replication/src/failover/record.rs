@@ -116,7 +116,9 @@ impl Replicator {
                 };
                 let mut record = self.role_record(&bucket).await?;
                 // A leader of an older release goes on reporting what it had sent before the rollback.
-                record.coverage.take_if(|_| is_rolled_back && bucket.follows_site());
+                record
+                    .coverage
+                    .take_if(|_| is_rolled_back && bucket.follows_site());
                 let is_shown = bucket.role.is_some() || record.sender.is_some();
                 Ok::<_, ReplicationError>(is_shown.then(|| record.describe(&bucket, self.now_ms())))
             }

@@ -76,7 +76,7 @@ impl Settings {
             created_ms: _,
             has_replicas: _,
             role: _,
-handed_over_ms: _,
+            handed_over_ms: _,
             import: _,
             snapshots: _,
             as_of: _,

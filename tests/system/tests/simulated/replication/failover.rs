@@ -8,7 +8,8 @@ use ringfort_admin_api::failover::{
 use std::cell::Cell;
 
 fn is_read_only(answer: &Answer) -> bool {
-    answer.code() == "InvalidBucketState" || String::from_utf8_lossy(&answer.body).contains(ringfort_catalog::SWITCHING)
+    answer.code() == "InvalidBucketState"
+        || String::from_utf8_lossy(&answer.body).contains(ringfort_catalog::SWITCHING)
 }
 
 fn change() -> RoleChange {

@@ -23,20 +23,20 @@ fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
 }
 
 async fn pair_up(here: &Site, there: &Site, existing: site::ExistingItems) {
-        let request = InviteSite {
-            existing: Some(existing),
-        };
-        let invited = there.gateway().sites().invite(&request).await.unwrap();
-        let request = AddSite {
-            invitation: Some(invited.invitation),
-            options: SiteOptions {
-                peer_url: "http://second.test".to_owned(),
-                own_url: "http://first.test".to_owned(),
-                ..SiteOptions::default()
-            },
-        };
-        here.gateway().sites().add(&request).await.unwrap();
-here.sync().await;
+    let request = InviteSite {
+        existing: Some(existing),
+    };
+    let invited = there.gateway().sites().invite(&request).await.unwrap();
+    let request = AddSite {
+        invitation: Some(invited.invitation),
+        options: SiteOptions {
+            peer_url: "http://second.test".to_owned(),
+            own_url: "http://first.test".to_owned(),
+            ..SiteOptions::default()
+        },
+    };
+    here.gateway().sites().add(&request).await.unwrap();
+    here.sync().await;
 }
 
 async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {

@@ -16,14 +16,20 @@ const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerS
     <KMSMasterKeyID>payroll</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
 fn all() -> RoleChange {
-    RoleChange { all: true, ..RoleChange::default() }
+    RoleChange {
+        all: true,
+        ..RoleChange::default()
+    }
 }
 
 /// Repeats `failover` while it waits.
 async fn try_switch(leader: &Site, body: RoleChange) -> Handover {
     let admin = leader.cluster.admin(0);
     for _ in 0..60 {
-        let handover = admin.call(PostHandover { body: body.clone() }).await.unwrap();
+        let handover = admin
+            .call(PostHandover { body: body.clone() })
+            .await
+            .unwrap();
         if handover.outcome != HandoverOutcome::Waiting {
             return handover;
         }
@@ -40,17 +46,28 @@ async fn switch(leader: &Site) {
 async fn lose(leader: &Site, follower: &Site) {
     leader.wire.cut();
     follower.wire.cut();
-    follower.cluster.admin(0).call(PostPromotion { body: all() }).await.unwrap();
+    follower
+        .cluster
+        .admin(0)
+        .call(PostPromotion { body: all() })
+        .await
+        .unwrap();
 }
 
 async fn reunite(old: &Site, new: &Site) {
     old.wire.mend();
     new.wire.mend();
-    eventually("a comparison", async || new.gateway().sites().sync(false).await.is_ok()).await;
+    eventually("a comparison", async || {
+        new.gateway().sites().sync(false).await.is_ok()
+    })
+    .await;
 }
 
 fn in_root(body: IdentityChange) -> PostIdentityChange {
-    PostIdentityChange { account: "root".to_owned(), body }
+    PostIdentityChange {
+        account: "root".to_owned(),
+        body,
+    }
 }
 
 async fn change(site: &Site, body: IdentityChange) {
@@ -61,17 +78,28 @@ fn policy(user: &str, effect: &str) -> IdentityChange {
     IdentityChange::SetUserPolicy {
         user: user.to_owned(),
         name: "all".to_owned(),
-        document: format!(r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"{effect}","Action":"s3:*","Resource":"*"}}]}}"#),
+        document: format!(
+            r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"{effect}","Action":"s3:*","Resource":"*"}}]}}"#
+        ),
     }
 }
 
 async fn create_kms_key(site: &Site) {
-    let body = CreateKmsKey { name: "payroll".to_owned(), source: Some(KmsSource::BuiltIn) };
-    site.cluster.admin(0).call(PostKmsKey { body }).await.unwrap();
+    let body = CreateKmsKey {
+        name: "payroll".to_owned(),
+        source: Some(KmsSource::BuiltIn),
+    };
+    site.cluster
+        .admin(0)
+        .call(PostKmsKey { body })
+        .await
+        .unwrap();
 }
 
 async fn names_kms_key(site: &Site, bucket: &str) -> bool {
-    let answer = site.ask(&format!("GET /{bucket}?encryption"), &[], "").await;
+    let answer = site
+        .ask(&format!("GET /{bucket}?encryption"), &[], "")
+        .await;
     String::from_utf8_lossy(&answer.body).contains("payroll")
 }
 
@@ -79,7 +107,10 @@ async fn names_kms_key(site: &Site, bucket: &str) -> bool {
 async fn is_writable(site: &Site) -> bool {
     const PROBE: &[u8] = b"GET /health/writable HTTP/1.1\r\nHost: g\r\nConnection: close\r\n\r\n";
     pass_seconds(1).await;
-    let (mut stream, mut answer) = (site.cluster.gateways.connect(0).await.unwrap(), String::new());
+    let (mut stream, mut answer) = (
+        site.cluster.gateways.connect(0).await.unwrap(),
+        String::new(),
+    );
     stream.write_all(PROBE).await.unwrap();
     stream.read_to_string(&mut answer).await.unwrap();
     answer.starts_with("HTTP/1.1 200")
@@ -89,11 +120,19 @@ async fn is_writable(site: &Site) -> bool {
 fn a_change_at_both_sites_loses_no_revocation_silently() {
     on_pair(async |here, there| {
         for name in ["disabled", "narrowed", "untouched"] {
-            change(&here, IdentityChange::CreateUser { name: name.to_owned() }).await;
+            change(
+                &here,
+                IdentityChange::CreateUser {
+                    name: name.to_owned(),
+                },
+            )
+            .await;
         }
         here.sync().await;
         lose(&here, &there).await;
-        let disable = || IdentityChange::DisableUser { name: "disabled".to_owned() };
+        let disable = || IdentityChange::DisableUser {
+            name: "disabled".to_owned(),
+        };
         change(&here, disable()).await;
         change(&here, policy("narrowed", "Deny")).await;
         for name in ["disabled", "narrowed", "untouched"] {
@@ -101,12 +140,24 @@ fn a_change_at_both_sites_loses_no_revocation_silently() {
         }
         reunite(&here, &there).await;
         there.sync().await;
-        let listed = here.cluster.admin(0).call(GetIdentities { account: "root".to_owned() }).await;
+        let listed = here
+            .cluster
+            .admin(0)
+            .call(GetIdentities {
+                account: "root".to_owned(),
+            })
+            .await;
         assert!(listed.unwrap().users.iter().any(|it| it.is_disabled));
         for site in [&here, &there] {
-            let changed = (site::SiteDifferenceKind::Changed, "identity/root/user/disabled".to_owned());
+            let changed = (
+                site::SiteDifferenceKind::Changed,
+                "identity/root/user/disabled".to_owned(),
+            );
             assert_eq!(site.problems().await, [changed]);
-            assert_eq!(site.pairing().await.replaced, ["identity/root/user/narrowed"]);
+            assert_eq!(
+                site.pairing().await.replaced,
+                ["identity/root/user/narrowed"]
+            );
         }
 
         change(&there, disable()).await;
@@ -122,8 +173,16 @@ fn a_change_at_the_follower_warns() {
     static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
     on_pair(async |here, there| {
         for (site, name, count) in [(&here, "first", 0), (&there, "second", 1)] {
-            let admin = site.cluster.admin(0).warning(|text| WARNINGS.lock().push(text.to_owned()));
-            admin.call(in_root(IdentityChange::CreateUser { name: name.to_owned() })).await.unwrap();
+            let admin = site
+                .cluster
+                .admin(0)
+                .warning(|text| WARNINGS.lock().push(text.to_owned()));
+            admin
+                .call(in_root(IdentityChange::CreateUser {
+                    name: name.to_owned(),
+                }))
+                .await
+                .unwrap();
             assert_eq!(WARNINGS.lock().len(), count);
         }
         assert!(WARNINGS.lock()[0].contains("at the leader"));
@@ -135,9 +194,18 @@ fn a_refused_setting_stops_a_switch() {
     on_pair(async |here, there| {
         create_kms_key(&here).await;
         here.send("PUT /bucket?encryption", ENCRYPTION).await;
-        let one = RoleChange { bucket: Some("bucket".to_owned()), ..RoleChange::default() };
+        let one = RoleChange {
+            bucket: Some("bucket".to_owned()),
+            ..RoleChange::default()
+        };
         for request in [all(), one] {
-            assert!(try_switch(&here, request).await.why.unwrap().contains("payroll"));
+            assert!(
+                try_switch(&here, request)
+                    .await
+                    .why
+                    .unwrap()
+                    .contains("payroll")
+            );
         }
         create_kms_key(&there).await;
         switch(&here).await;
@@ -157,11 +225,22 @@ fn a_refused_setting_outlasts_a_promotion() {
         lose(&here, &there).await;
         there.send("PUT /bucket?tagging", TAGS).await;
         let other = ENCRYPTION.replace("<KMSMasterKeyID>payroll</KMSMasterKeyID>", "");
-        there.send("PUT /changed?encryption", &other.replace("aws:kms", "AES256")).await;
+        there
+            .send(
+                "PUT /changed?encryption",
+                &other.replace("aws:kms", "AES256"),
+            )
+            .await;
         reunite(&here, &there).await;
-        assert_eq!(here.setting("tagging").await, there.setting("tagging").await);
+        assert_eq!(
+            here.setting("tagging").await,
+            there.setting("tagging").await
+        );
         assert!(names_kms_key(&here, "bucket").await && !names_kms_key(&here, "changed").await);
-        let lacking = (site::SiteDifferenceKind::Refused, "leader/settings/bucket".to_owned());
+        let lacking = (
+            site::SiteDifferenceKind::Refused,
+            "leader/settings/bucket".to_owned(),
+        );
         assert_eq!(there.problems().await, [lacking]);
 
         there.wire.cut();
@@ -181,16 +260,40 @@ fn a_tier_that_the_follower_lacks_stops_a_switch() {
     async fn define_tier(site: &Site, store: &Site, bucket: &str) {
         store.send(&format!("PUT /{bucket}"), "").await;
         let remote = remote_at("http://other.test");
-        let settings = TierSettings { endpoint: remote.endpoint, access_key: remote.access_key, bucket: bucket.to_owned(), ..TierSettings::default() };
-        let body = AddTier { settings, secret_key: remote.secret_key, ca_pem: None, accounts: None, replace: false };
-        site.cluster.admin(0).call(PutTier { name: "GLACIER".to_owned(), body }).await.unwrap();
+        let settings = TierSettings {
+            endpoint: remote.endpoint,
+            access_key: remote.access_key,
+            bucket: bucket.to_owned(),
+            ..TierSettings::default()
+        };
+        let body = AddTier {
+            settings,
+            secret_key: remote.secret_key,
+            ca_pem: None,
+            accounts: None,
+            replace: false,
+        };
+        site.cluster
+            .admin(0)
+            .call(PutTier {
+                name: "GLACIER".to_owned(),
+                body,
+            })
+            .await
+            .unwrap();
     }
     on_pair(async |here, there| {
         here.send("PUT /bucket?lifecycle", RULES).await;
         here.sync().await;
         assert_eq!(here.problems().await, []);
         define_tier(&here, &there, "cold").await;
-        assert!(try_switch(&here, all()).await.why.unwrap().contains("no tier GLACIER"));
+        assert!(
+            try_switch(&here, all())
+                .await
+                .why
+                .unwrap()
+                .contains("no tier GLACIER")
+        );
         assert_eq!(there.problems().await.len(), 1);
         define_tier(&there, &here, "colder").await;
         switch(&here).await;
@@ -206,7 +309,9 @@ impl HttpClient for Receiver {
         let message: serde_json::Value = serde_json::from_slice(request.body()).unwrap_or_default();
         for record in message["Records"].as_array().into_iter().flatten() {
             let parts = [&record["eventName"], &record["s3"]["object"]["key"]];
-            self.0.lock().push(parts.map(|it| it.as_str().unwrap()).join(" "));
+            self.0
+                .lock()
+                .push(parts.map(|it| it.as_str().unwrap()).join(" "));
         }
         Box::pin(async { Ok(http::Response::new(Bytes::new())) })
     }
@@ -223,9 +328,22 @@ fn a_follower_announces_neither_replicas_nor_expiries() {
                 gateway.lock().config.webhook_client = WebhookClient(Some(receiver.clone()));
             }
             site.expire("<ID>old</ID><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>").await;
-            let definition = TargetDefinition { url: "http://hook.test/".to_owned(), ..TargetDefinition::default() };
-            let body = AddTarget { definition, ..AddTarget::default() };
-            site.cluster.admin(0).call(PutTarget { name: "hook".to_owned(), body }).await.unwrap();
+            let definition = TargetDefinition {
+                url: "http://hook.test/".to_owned(),
+                ..TargetDefinition::default()
+            };
+            let body = AddTarget {
+                definition,
+                ..AddTarget::default()
+            };
+            site.cluster
+                .admin(0)
+                .call(PutTarget {
+                    name: "hook".to_owned(),
+                    body,
+                })
+                .await
+                .unwrap();
         }
         here.send("PUT /bucket?notification", RULES).await;
         let mut versions = Vec::new();
@@ -234,7 +352,10 @@ fn a_follower_announces_neither_replicas_nor_expiries() {
             eventually("the copy", async || there.read("key").await == body).await;
         }
         let old = format!("key?versionId={}", versions[0]);
-        eventually("the expiry", async || there.read(&old).await == "NoSuchVersion").await;
+        eventually("the expiry", async || {
+            there.read(&old).await == "NoSuchVersion"
+        })
+        .await;
         eventually("its event", async || first.0.lock().len() >= 3).await;
         switch(&here).await;
         there.send("PUT /bucket/switched", "").await;
@@ -246,7 +367,12 @@ fn a_follower_announces_neither_replicas_nor_expiries() {
 #[test]
 fn clients_are_told_to_retry_until_a_minute_after_a_switch() {
     on_pair(async |here, there| {
-        let put = async |site: &Site| site.ask("PUT /bucket/key", &[], "x").await.status().as_u16();
+        let put = async |site: &Site| {
+            site.ask("PUT /bucket/key", &[], "x")
+                .await
+                .status()
+                .as_u16()
+        };
         assert_eq!((put(&here).await, put(&there).await), (200, 409));
         for (old, new) in [(&here, &there), (&there, &here)] {
             assert!(is_writable(old).await && !is_writable(new).await);
@@ -254,7 +380,10 @@ fn clients_are_told_to_retry_until_a_minute_after_a_switch() {
             assert_eq!((put(old).await, put(new).await), (503, 200));
         }
         // The command stops once the buckets have switched.
-        eventually("the handover", async || here.replicator().fail_over(&all()).await.unwrap().outcome == HandoverOutcome::Done).await;
+        eventually("the handover", async || {
+            here.replicator().fail_over(&all()).await.unwrap().outcome == HandoverOutcome::Done
+        })
+        .await;
         assert!(!is_writable(&here).await && is_writable(&there).await);
         pass_seconds(50).await;
         assert_eq!(put(&here).await, 503);
@@ -268,10 +397,14 @@ fn a_follower_that_was_rolled_back_gets_nothing_until_it_is_paired_again() {
     on_pair(async |here, there| {
         let key = here.new_key().await;
         here.sync().await;
-        let complete_before = async || there.replicator().roles().await.unwrap()[0].complete_before_ms;
+        let complete_before =
+            async || there.replicator().roles().await.unwrap()[0].complete_before_ms;
         eventually("a report", async || complete_before().await.is_some()).await;
         let machines = &there.cluster.machines;
-        let images: Vec<_> = machines.iter().map(|it| it.lock().image().unwrap()).collect();
+        let images: Vec<_> = machines
+            .iter()
+            .map(|it| it.lock().image().unwrap())
+            .collect();
         here.revoke(&key).await;
         here.send("PUT /bucket/lost", "lost").await;
         here.catch_up().await;

@@ -40,7 +40,7 @@ impl Mirror<'_> {
             if !new.is_disabled && listed.iter().all(|it| it.name != USER_ITEM) {
                 self.fail(
                     Promise::RevocationLasts,
-None,
+                    None,
                     format!("a disabled user works, and is not among {listed:?}"),
                 );
             }

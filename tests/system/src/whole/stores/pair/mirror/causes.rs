@@ -39,7 +39,11 @@ impl Causes {
         let (name, aspect) = match question {
             Question::Version(name, aspect) => (name, aspect),
             Question::Current(key) => return self.explain_current(key, views),
-            Question::Setting(_) | Question::Identities | Question::Key(_) | Question::Access(_) | Question::Order(_) => {
+            Question::Setting(_)
+            | Question::Identities
+            | Question::Key(_)
+            | Question::Access(_)
+            | Question::Order(_) => {
                 return None;
             }
         };

@@ -210,7 +210,9 @@ impl<'a> Mirror<'a> {
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
-            Err(why) if why.contains("differs between the sites") => self.define_missing().await.and(Err(why)),
+            Err(why) if why.contains("differs between the sites") => {
+                self.define_missing().await.and(Err(why))
+            }
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
         })
         .await?;
@@ -320,7 +322,9 @@ impl<'a> Mirror<'a> {
         for (id, side) in self.pair.webhook.announced.lock().iter() {
             Promise::FollowerMirrors.checked();
             if self.writer_of(id) != *side {
-                self.fail(Promise::FollowerMirrors, None,
+                self.fail(
+                    Promise::FollowerMirrors,
+                    None,
                     format!("side {side} has announced the replica {id}"),
                 );
             }
