@@ -13,8 +13,8 @@ use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::site::{
     AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite,
-    PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, SiteDifference, SiteDifferenceKind,
-    SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
+    PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, REPLACED, SiteDifference,
+    SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
 use ringfort_wire::task::boxed;
@@ -310,9 +310,6 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
         if site.differences_omitted > 0 {
             anstream::println!("and {} more", site.differences_omitted);
         }
-        for item in &site.replaced {
-            anstream::println!("replaced at the follower: {}", printable(item));
-        }
         print_lines(&Vec::from_iter(findings.iter().map(one_line)));
     } else {
         anstream::println!("this site is not paired with another");
@@ -357,6 +354,7 @@ fn row(difference: &SiteDifference) -> Vec<String> {
         SiteDifferenceKind::Changed => "changed at the follower",
         SiteDifferenceKind::Refused => &difference.detail,
         SiteDifferenceKind::Closed => "closed at the follower",
+        _ if difference.name.starts_with(REPLACED) => "replaced at the follower",
         SiteDifferenceKind::Own => "only at the follower",
     };
     vec![

@@ -257,8 +257,6 @@ findings! {
     SiteChanged = "site-changed", RemoteCopy, [], "Repeat the change at the leading site, or run `ringfort site sync --overwrite`.";
     /// Both sites had changed the same item, and the leader's change has won.
     SiteReplaced = "site-replaced", RemoteCopy, [], "Repeat any revocation at the leader. `ringfort site sync --overwrite` ends the note.";
-    /// Deletions reach a follower that has no schedule of snapshots.
-    SiteUnprotected = "site-unprotected", RemoteCopy, [], "Run `ringfort site schedule` at both sites.";
     /// The follower could not apply an identity or a setting.
     SiteRefused = "site-refused", RemoteCopy, [], "Define there what `ringfort site show` says is missing.";
     /// Some buckets no longer follow, but still hold objects.

@@ -8,6 +8,8 @@ use utoipa::ToSchema;
 
 /// The remote that leads to the paired site. It is offered to no account.
 pub const SITE_REMOTE: &str = "peer-site";
+/// Begins the name of a difference that only notes that the leader's change has replaced the follower's.
+pub const REPLACED: &str = "replaced/";
 
 endpoints! {
     /// Shows whether this site leads or follows another, and what differs.
@@ -167,12 +169,6 @@ pub struct SiteInfo {
     pub differences: Vec<SiteDifference>,
     /// How many further differences there are.
     pub differences_omitted: u64,
-    /// Items that both sites had changed, so that the leader's has replaced the follower's.
-    #[serde(default)]
-    pub replaced: Vec<String>,
-    /// Whether this site takes snapshots while it follows.
-    #[serde(default)]
-    pub has_schedule: bool,
 }
 
 impl SiteInfo {
@@ -183,18 +179,12 @@ impl SiteInfo {
         let mut differences = self.differences.iter();
         let SiteDifference { kind, name, detail } =
             differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
-        let remedy = match kind {
-            SiteDifferenceKind::Conflict => {
-                "the follower has something else under this name. Remove that".to_owned()
-            }
-            _ => format!(
-                "{}. Define what is missing at the site that lacks it",
-                detail.trim_end_matches('.')
-            ),
+        let why = match kind {
+            SiteDifferenceKind::Conflict => "the follower has something else under this name",
+            _ => detail.trim_end_matches('.'),
         };
-        Some(format!(
-            "{name} differs between the sites: {remedy}, and run `ringfort site sync` at the leader"
-        ))
+        let remedy = "Mend that there, then run `ringfort site sync` at the leader";
+        Some(format!("{name} differs at one site: {why}. {remedy}"))
     }
 }
 
@@ -234,6 +224,7 @@ pub struct SiteDifference {
     /// Why it differs.
     pub kind: SiteDifferenceKind,
     /// Such as `key/ID`, `identity/ACCOUNT/user/NAME`, `account/NAME`, `bucket/NAME` or `settings/BUCKET`.
+    /// `replaced/ITEM`, of the kind `own`, notes that both sites had changed the item.
     pub name: String,
     /// The reason for a refusal; otherwise empty.
     pub detail: String,

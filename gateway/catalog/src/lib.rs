@@ -51,7 +51,6 @@ mod shared_limit;
 mod sharing;
 mod sign_outs;
 mod site_key;
-mod site_schedule;
 mod snapshot_finality;
 mod snapshot_schedule;
 mod snapshot_survey;

@@ -4,7 +4,8 @@
 use crate::bucket_register::raising;
 use crate::record::{Stored, StoredValue};
 use crate::registers::Update;
-use crate::{Bucket, Catalog, CatalogError};
+use crate::{Bucket, Catalog, CatalogError, SnapshotSchedule};
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
@@ -14,6 +15,7 @@ use ringfort_wire::task::boxed;
 
 /// Backups leave these registers out: they describe objects, which loading a backup does not bring back.
 pub(crate) const PREFIX: &str = "replication/";
+const SITE_SCHEDULE: &str = "site/schedule";
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-envelope", types: [Stored<()>]);
@@ -64,6 +66,34 @@ impl Catalog {
     pub async fn admit_replicas(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         self.set_setting(bucket, ExtensionTag::BUCKET_REPLICAS, Some(Vec::new()))
             .await
+    }
+
+    /// The schedule of snapshots for all buckets that follow the paired site, which cannot change it.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    #[boxed]
+    pub async fn site_schedule(&self) -> Result<Option<SnapshotSchedule>, CatalogError> {
+        match self.level() < Some(Level(5)) {
+            true => Ok(None),
+            false => self.replication_record(SITE_SCHEDULE).await,
+        }
+    }
+
+    /// Sets a schedule whose limits were checked; `None` ends it.
+    ///
+    /// # Errors
+    /// If the feature level is too low, or the register could not be changed.
+    #[boxed]
+    pub async fn set_site_schedule(
+        &self,
+        new: Option<SnapshotSchedule>,
+    ) -> Result<(), CatalogError> {
+        if new.is_some() {
+            level::require("a site's schedule", Level(5), self.level())?;
+        }
+        let set = |slot: &mut Option<SnapshotSchedule>| *slot = new;
+        self.update_replication_record(SITE_SCHEDULE, set).await
     }
 
     /// The names of the records below `folder`, without it, in byte order.

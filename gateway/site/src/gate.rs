@@ -61,17 +61,12 @@ impl Sites {
     /// If the pairing could not be read or changed.
     #[boxed]
     pub async fn detect_rollback(&self, seen: u64) -> Result<bool, SiteError> {
-        let Some(pairing) = self.pairing().await? else {
-            return Ok(false);
-        };
-        if pairing.is_rolled_back || seen <= pairing.revision {
-            return Ok(pairing.is_rolled_back);
-        }
         let mark = |pairing: &mut Pairing| {
-            pairing.is_rolled_back = true;
-            Ok(true)
+            pairing.is_rolled_back |= seen > pairing.revision;
+            pairing.is_rolled_back
         };
-        self.change(pairing.fingerprint, mark).await
+        self.update_pairing(|slot| Ok(slot.as_mut().is_some_and(mark)))
+            .await
     }
 
     /// The result of a check that began after the call. If a caller is cancelled during its check, the next one begins another.
@@ -104,7 +99,7 @@ impl Sites {
             {
                 return Ok(pairing);
             }
-            match self.work(Task::default()).await {
+            match self.work(Task::Compare).await {
                 Err(SiteError::Busy) => sleep(POLL_EVERY).await,
                 outcome => outcome?,
             }

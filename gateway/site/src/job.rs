@@ -34,11 +34,12 @@ const PAUSE_PER_REGISTER: Duration = Duration::from_millis(1);
 const LINKS_MAX: usize = 32;
 const ERROR_CHARS_MAX: usize = 500;
 
-/// What to do under the lease, besides comparing.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Task {
-    pub(crate) overwrites: bool,
-    pub(crate) adds_links: bool,
+/// What to do under the lease. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Task {
+    Compare,
+    Link,
+    Overwrite,
 }
 
 struct SiteJob {
@@ -84,11 +85,7 @@ impl SharedJob for SiteJob {
         if !self.is_due(&pairing, true).await? {
             return Ok(Step::Done);
         }
-        let task = Task {
-            overwrites: false,
-            adds_links: true,
-        };
-        let outcome = self.sites.work(task).await;
+        let outcome = self.sites.work(Task::Link).await;
         match self.sites.pairing().await? {
             Some(pairing) if pairing.standing().check_leads().is_ok() => {
                 outcome?;
@@ -190,10 +187,10 @@ impl Sites {
         };
         pair.pairing = self.change(fingerprint, claim).await?;
         let work = async {
-            self.compare(&pair, task.overwrites).await?;
-            match task.adds_links {
-                true => self.link_some(&pair).await,
-                false => Ok(()),
+            self.compare(&pair, task == Task::Overwrite).await?;
+            match task {
+                Task::Link | Task::Overwrite => self.link_some(&pair).await,
+                Task::Compare => Ok(()),
             }
         };
         let mut held = HeldPairing {
@@ -212,7 +209,7 @@ impl Sites {
         let release = |pairing: &mut Pairing| {
             pairing.sending.lease = Lease::default();
             // A link that cannot be added keeps failing, whatever the gate's comparisons find.
-            if task.adds_links || error.is_some() || pairing.sending.unlinked.is_empty() {
+            if task != Task::Compare || error.is_some() || pairing.sending.unlinked.is_empty() {
                 pairing.sending.error.clone_from(&error);
             }
         };

@@ -3,7 +3,7 @@
 use crate::inventory::{BUCKET, State, bucket_of};
 use crate::job::Task;
 use crate::protocol::{Purpose, remote_of};
-use crate::record::{LEVEL, Pair, Pairing, REPLACED};
+use crate::record::{LEVEL, Pair, Pairing};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{
@@ -37,7 +37,7 @@ impl Sites {
         let (pairing, schedule) = tokio::try_join!(self.pairing(), self.catalog.site_schedule())?;
         Ok(SiteStatus {
             cluster_id: self.identity().0,
-            site: pairing.map(|it| self.describe(it, schedule.is_some())),
+            site: pairing.map(|it| self.describe(it)),
             schedule: schedule.map(|it| SnapshotSchedule {
                 every_seconds: it.every_seconds,
                 keep: it.keep,
@@ -45,12 +45,8 @@ impl Sites {
         })
     }
 
-    fn describe(&self, pairing: Pairing, has_schedule: bool) -> SiteInfo {
-        let (mut report, now_ms) = (pairing.report, self.now_ms());
-        let notes = report
-            .differences
-            .extract_if(.., |it| it.name.starts_with(REPLACED));
-        let replaced = notes.map(|it| it.name.replacen(REPLACED, "", 1)).collect();
+    fn describe(&self, pairing: Pairing) -> SiteInfo {
+        let (report, now_ms) = (pairing.report, self.now_ms());
         let then_ms = report.compared_ms.unwrap_or(pairing.since_ms);
         SiteInfo {
             role: match pairing.is_leading {
@@ -71,8 +67,6 @@ impl Sites {
             identities: report.identities,
             differences: report.differences,
             differences_omitted: report.differences_omitted,
-            replaced,
-            has_schedule,
         }
     }
 
@@ -273,11 +267,10 @@ impl Sites {
     /// `Invalid` unless this site leads; or why the comparison has failed.
     #[boxed]
     pub async fn sync(&self, overwrites: bool) -> Result<(), SiteError> {
-        let task = Task {
-            overwrites,
-            adds_links: true,
-        };
-        self.work_in_turn(task).await
+        match overwrites {
+            true => self.work_in_turn(Task::Overwrite).await,
+            false => self.work_in_turn(Task::Link).await,
+        }
     }
 
     /// Ends the pairing at this site, with its links and its buckets' roles. It also clears what a backup has brought back.

@@ -55,13 +55,10 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     let state = follower.map(|it| it.state);
     let is_other_bucket = follower.and_then(|it| it.origin) != leader.origin;
     let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
+    let is_disabled_alone = state == Some(State::Inactive) && leader.state != State::Inactive;
     let is_revoked = matches!(kind_of(name), "key" | "user")
         && agreed.is_some()
-        && follower.is_none_or(|it| {
-            it.state == State::Inactive
-                && Some(it.digest) != agreed
-                && leader.state != State::Inactive
-        });
+        && follower.is_none_or(|it| is_disabled_alone && Some(it.digest) != agreed);
     if leader.state == State::Unreadable {
         Verdict::Differs(SiteDifferenceKind::Refused)
     } else if state == Some(State::Local) {

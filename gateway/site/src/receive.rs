@@ -8,13 +8,12 @@
 //! So a gateway may stop anywhere, for any time, and can undo nothing when it goes on.
 
 use crate::inventory::SETTINGS;
-use crate::plan::replaces_change;
 use crate::protocol::{Answer, Offer, Outcome, Purpose, Request, open_request, seal_answer};
 use crate::record::{Ledger, Pair, Pairing, Standing};
 use crate::work::{Change, Work};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
-use ringfort_admin_api::site::{SiteDifference, SiteOptions};
+use ringfort_admin_api::site::SiteOptions;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 
@@ -106,18 +105,14 @@ impl Sites {
             .collect::<Result<Vec<_>, _>>()?
             .into_iter();
         let names = || changes.iter().map(|it| it.name.to_owned());
-        // The notes come before the writes, so that no crash loses one. The first comparison has the operator's consent.
-        let mut report = turn.report.clone();
-        for change in &changes {
-            if turn.report.compared_ms.is_some() && replaces_change(change.facts) {
-                report.note_replaced(change.name);
-            }
-        }
-        self.in_turn(turn, |pairing| {
+        let record = |pairing: &mut Pairing| {
             pairing.pending.extend(names());
-            pairing.report.clone_from(&report);
-        })
-        .await?;
+            // The notes come before the writes, so that no crash loses one.
+            let listed = &mut pairing.report.differences;
+            listed.retain(|it| !work.notes.contains(it));
+            listed.extend(work.notes.iter().cloned());
+        };
+        self.in_turn(turn, record).await?;
 
         for stage in changes.chunk_by(|one, other| one.stage == other.stage) {
             let (mut names, mut writes) = (Vec::new(), Vec::new());
@@ -139,12 +134,7 @@ impl Sites {
                 work.differs(refusal);
             }
         }
-        let notes: Vec<_> = report
-            .notes()
-            .filter(|_| !offer.overwrites)
-            .cloned()
-            .collect();
-        self.finish(turn, stored, work, notes).await
+        self.finish(turn, stored, work).await
     }
 
     async fn finish(
@@ -152,10 +142,9 @@ impl Sites {
         turn: &Pairing,
         stored: Option<Ledger>,
         work: Work<'_>,
-        notes: Vec<SiteDifference>,
     ) -> Result<Outcome, SiteError> {
         let waiting: BTreeSet<&str> = work.waiting().collect();
-        let (agreed, outcome) = work.finish(notes, self.now_ms());
+        let (agreed, outcome) = work.finish(self.now_ms());
         if stored.is_none_or(|it| it.term != turn.term || it.agreed != agreed) {
             let ledger = Ledger {
                 fingerprint: turn.fingerprint,

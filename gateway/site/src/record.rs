@@ -2,9 +2,8 @@
 //!
 //! Backups leave these registers out, so a site that is restored from one is not paired.
 
-use crate::work::{DIFFERENCES_MAX, difference};
 use crate::{SiteError, Sites};
-use ringfort_admin_api::site::{ExistingItems, SiteDifference, SiteDifferenceKind, SiteOptions};
+use ringfort_admin_api::site::{ExistingItems, SiteDifference, SiteOptions};
 use ringfort_catalog::CatalogError;
 use ringfort_jobs::Lease;
 use ringfort_kms::{Fingerprint, SecretKey};
@@ -17,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const LEVEL: Level = Level(4);
 const PAIRING: &str = "site/pairing";
 const LEDGER: &str = "site/ledger";
-/// Begins the name of a note in a report.
-pub(crate) const REPLACED: &str = "replaced/";
 pub(crate) const UNPAIRED: &str =
     "this site is not paired with another: see `ringfort site create`";
 
@@ -62,32 +59,6 @@ pub(crate) struct Report {
     pub(crate) differences_omitted: u64,
     /// Buckets whose name means another bucket at the follower. No version may go there.
     pub(crate) conflicts: BTreeSet<String>,
-}
-
-impl Report {
-    /// The notes about changes at the follower that the leader's have replaced. Each report hands them on to the next.
-    pub(crate) fn notes(&self) -> impl Iterator<Item = &SiteDifference> {
-        self.differences
-            .iter()
-            .filter(|it| it.name.starts_with(REPLACED))
-    }
-
-    /// A note has a kind that older releases know, and take for no problem.
-    pub(crate) fn note_replaced(&mut self, item: &str) {
-        let item = if self.notes().count() < DIFFERENCES_MAX {
-            item
-        } else {
-            "and more"
-        };
-        let note = difference(
-            SiteDifferenceKind::Own,
-            &format!("{REPLACED}{item}"),
-            String::new(),
-        );
-        if !self.differences.contains(&note) {
-            self.differences.push(note);
-        }
-    }
 }
 
 /// The leader's progress.

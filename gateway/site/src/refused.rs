@@ -32,21 +32,13 @@ struct RefusedSettings {
 #[cfg(test)]
 ringfort_pins::pin_json!(RefusedSettings);
 
-/// The offered settings of which some are only saved, according to `own`.
-pub(crate) fn saved_in<'a>(own: &'a Inventory, offered: &Inventory) -> Vec<&'a str> {
-    let saved = own.iter().filter(|(name, it)| {
-        it.state == State::Loose && name.starts_with(SETTINGS) && offered.contains_key(*name)
-    });
-    saved.map(|(name, _)| name.as_str()).collect()
-}
+type Refusals = Result<Vec<SiteDifference>, SiteError>;
+/// The settings that a bucket should have. If some are saved, also those that it still lacks.
+type Wanted = (BucketSetup, Option<Vec<BucketSetting>>);
 
 impl Sites {
-    /// The settings that a bucket should have. If some are saved, also those that it still lacks.
     #[boxed]
-    pub(crate) async fn wanted_settings(
-        &self,
-        name: &BucketName,
-    ) -> Result<(BucketSetup, Option<Vec<BucketSetting>>), SiteError> {
+    pub(crate) async fn wanted_settings(&self, name: &BucketName) -> Result<Wanted, SiteError> {
         // A retry sets a setting before it drops the saved one. In this order, one of the two reads finds it.
         let saved = self.catalog.refused_settings(name).await?;
         let bucket = self.catalog.require_bucket(name.as_str()).await?;
@@ -87,20 +79,17 @@ impl Sites {
             .then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
     }
 
-    /// Tries the saved settings of these items again, and returns those that are still refused.
-    pub(crate) async fn retry_settings(
-        &self,
-        items: Vec<&str>,
-    ) -> Result<Vec<SiteDifference>, SiteError> {
+    /// Tries the saved settings of the offered buckets again, and returns those that are still refused.
+    pub(crate) async fn retry_settings(&self, own: &Inventory, offered: &Inventory) -> Refusals {
         let mut retries = Vec::new();
-        for item in items {
-            retries.push(self.retry_item(item).boxed());
+        for (item, it) in own {
+            if it.state == State::Loose && item.starts_with(SETTINGS) && offered.contains_key(item)
+            {
+                retries.push(self.retry_item(item).boxed());
+            }
         }
-        run_all(retries)
-            .await
-            .into_iter()
-            .filter_map(Result::transpose)
-            .collect()
+        let outcomes = run_all(retries).await.into_iter();
+        outcomes.filter_map(Result::transpose).collect()
     }
 
     async fn retry_item(&self, item: &str) -> Result<Option<SiteDifference>, SiteError> {
@@ -123,39 +112,24 @@ impl Sites {
 
     /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.
     #[boxed]
-    pub(crate) async fn refusals(
-        &self,
-        offer: &Offer,
-        own: &Inventory,
-    ) -> Result<Vec<SiteDifference>, SiteError> {
-        let mut refusals = self.retry_settings(saved_in(own, &offer.inventory)).await?;
+    pub(crate) async fn refusals(&self, offer: &Offer, own: &Inventory) -> Refusals {
+        let mut refusals = self.retry_settings(own, &offer.inventory).await?;
         let (tiers, layout) = (self.tiers().await?, self.catalog.coordinator().layout());
-        let mut lacking: Vec<&str> = offer
-            .items
-            .keys()
-            .filter_map(|it| it.strip_prefix(TIER))
-            .collect();
-        lacking.retain(|class| {
-            !tiers.contains(*class)
-                && layout
-                    .iter()
-                    .all(|it| it.home_for(ClassName::parse(class)) == it.home_for(None))
-        });
+        let layout = layout.ok_or(SiteError::Busy)?;
+        let mut lacking = Vec::from_iter(offer.items.keys().filter_map(|it| it.strip_prefix(TIER)));
+        lacking.retain(|it| !tiers.contains(*it));
+        lacking.retain(|it| layout.home_for(ClassName::parse(it)) == layout.home_for(None));
         if lacking.is_empty() {
             return Ok(refusals);
         }
         for bucket in self.catalog.list_buckets().await? {
             let item = format!("{SETTINGS}{}", bucket.name.as_str());
             let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
-            for transition in rules
-                .filter(|it| it.is_enabled)
-                .flat_map(|it| &it.transitions)
-            {
+            let enabled = rules.filter(|it| it.is_enabled);
+            for transition in enabled.flat_map(|it| &it.transitions) {
                 let class = transition.class.as_str();
                 if lacking.contains(&class) && offer.inventory.contains_key(&item) {
-                    let why = format!(
-                        "lifecycle: there is no tier {class}, so cold objects stay on the disks"
-                    );
+                    let why = format!("lifecycle: there is no tier {class}");
                     refusals.push(difference(Refused, &item, why));
                 }
             }

@@ -3,7 +3,7 @@
 use crate::inventory::{BUCKET, Inventory, Item, LinkState, Scan, State, bucket_of};
 use crate::protocol::{Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
-use crate::refused::{TIER, saved_in};
+use crate::refused::TIER;
 use crate::work::CHANGES_MAX;
 use crate::{AT_ONCE, SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
@@ -31,7 +31,7 @@ impl Sites {
         // A promoted site cannot wait for the lost one.
         if greeted.is_err() && listed.iter().any(|it| it.kind.stops_switch()) {
             let own = self.scan(pair).await?.inventory;
-            self.retry_settings(saved_in(&own, &own)).await?;
+            self.retry_settings(&own, &own).await?;
         }
         let (_, mut follower) = greeted?;
         let (mut wanted, mut refused, mut stale_tickets) = (Vec::new(), Vec::new(), 0);
@@ -50,10 +50,8 @@ impl Sites {
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted))
                     .await?
             };
-            for mut refusal in self
-                .retry_settings(saved_in(&scan.inventory, &offer.inventory))
-                .await?
-            {
+            let lacking = self.retry_settings(&scan.inventory, &offer.inventory);
+            for mut refusal in lacking.await? {
                 refusal.name.insert_str(0, LEADER);
                 offer.refused.push(refusal);
             }

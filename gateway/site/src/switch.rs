@@ -51,19 +51,13 @@ impl Sites {
         request: &RoleChange,
     ) -> Result<Option<(HandoverOutcome, String)>, SiteError> {
         let bucket = request.bucket.as_deref();
-        let is_to_site = request
-            .peer
-            .iter()
-            .all(|it| it.split('/').next() == Some(SITE_REMOTE));
+        let peer = request.peer.as_deref().unwrap_or(SITE_REMOTE);
+        let is_to_site = peer.split('/').next() == Some(SITE_REMOTE);
         let leads = |it: Pairing| it.is_leading && !bucket.is_some_and(|name| it.excludes(name));
         if !is_to_site || !self.paired().await?.is_some_and(leads) {
             return Ok(None);
         }
-        let task = Task {
-            overwrites: false,
-            adds_links: request.all,
-        };
-        self.work_in_turn(task).await?;
+        self.work_in_turn(Task::Link).await?;
         let site = self.status().await?.site.ok_or(SiteError::Busy)?;
         if let Some(why) = site.obstacle(bucket).filter(|_| !request.force) {
             return Ok(Some((HandoverOutcome::Blocked, why)));
@@ -82,7 +76,7 @@ impl Sites {
             return Ok(());
         };
         if pairing.is_leading {
-            self.work_in_turn(Task::default()).await?;
+            self.work_in_turn(Task::Compare).await?;
             self.stop_leading(&pairing).await?;
         }
         let pair = self.pair().await?;

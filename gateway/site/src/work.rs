@@ -1,15 +1,15 @@
 //! A follower's plan for one offer, and how far it has got. Pure.
 
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
-use crate::plan::{Facts, Verdict, judge, stage};
+use crate::plan::{Facts, Verdict, judge, replaces_change, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
-use ringfort_admin_api::site::{ExistingItems, SiteDifference, SiteDifferenceKind};
+use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many items one offer changes. It must be answered within a minute.
 pub(crate) const CHANGES_MAX: usize = 256;
-pub(crate) const DIFFERENCES_MAX: usize = 100;
+const DIFFERENCES_MAX: usize = 100;
 
 /// An item to copy or to remove.
 #[derive(Clone, Copy)]
@@ -51,6 +51,8 @@ pub(crate) struct Work<'a> {
     differences: BTreeSet<SiteDifference>,
     /// As [`Report::conflicts`].
     conflicts: BTreeSet<String>,
+    /// Of the follower's changes that the leader's replace. Each report hands them on to the next.
+    pub(crate) notes: BTreeSet<SiteDifference>,
     outcome: Outcome,
 }
 
@@ -72,6 +74,8 @@ impl<'a> Work<'a> {
         own: &'a Inventory,
         ledger: &BTreeMap<u64, u64>,
     ) -> Self {
+        let mut notes = BTreeSet::from_iter(pair.pairing.report.differences.clone());
+        notes.retain(|it| it.name.starts_with(REPLACED) && !offer.overwrites);
         let mut work = Self {
             pair,
             offer,
@@ -80,6 +84,7 @@ impl<'a> Work<'a> {
             vacated: BTreeSet::new(),
             differences: BTreeSet::new(),
             conflicts: BTreeSet::new(),
+            notes,
             outcome: Outcome::default(),
         };
         let refused: BTreeSet<&str> = offer.refused.iter().map(|it| it.name.as_str()).collect();
@@ -120,6 +125,13 @@ impl<'a> Work<'a> {
                 facts.agreed.filter(|_| facts.leader.is_some())
             }
             verdict @ (Verdict::Copy | Verdict::Remove) => {
+                // The first comparison has the operator's consent.
+                if self.pair.pairing.report.compared_ms.is_some() && replaces_change(facts) {
+                    let has_room = self.notes.len() < DIFFERENCES_MAX;
+                    let name = [REPLACED, if has_room { name } else { "and more" }].concat();
+                    let note = difference(SiteDifferenceKind::Own, &name, String::new());
+                    self.notes.insert(note);
+                }
                 self.waiting.push(Change {
                     name,
                     stage: stage(name, verdict),
@@ -198,11 +210,7 @@ impl<'a> Work<'a> {
     }
 
     /// Returns the next ledger, and the answer.
-    pub(crate) fn finish(
-        self,
-        notes: Vec<SiteDifference>,
-        now_ms: u64,
-    ) -> (BTreeMap<u64, u64>, Outcome) {
+    pub(crate) fn finish(self, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
         let offered = || self.offer.inventory.keys();
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
@@ -210,7 +218,7 @@ impl<'a> Work<'a> {
         let mut listed = Vec::from_iter(self.differences.iter().cloned());
         listed.sort_by_key(|it| !it.kind.stops_switch());
         listed.truncate(DIFFERENCES_MAX);
-        listed.extend(notes);
+        listed.extend(self.notes.iter().cloned());
         let report = is_complete.then(|| Report {
             compared_ms: Some(now_ms),
             buckets: buckets.saturating_sub(self.conflicts.len()) as u64,

@@ -11,6 +11,7 @@ import { handOver, promote } from "./roleActions";
 import { endPairing, endSchedule, invite, lead, type Site, setSchedule, syncSites } from "./siteActions";
 
 const TITLE = "Second site";
+const REPLACED = "Both sites had changed it, and the leader has won";
 
 const DIFFERENCES = {
   conflict: "The follower has something else under this name",
@@ -55,8 +56,8 @@ export function SiteCard() {
           )
         }
       >
-{snapshots}
-</Card>
+        {snapshots}
+      </Card>
     );
   return (
     <Card
@@ -69,24 +70,24 @@ export function SiteCard() {
       actions={
         <>
           <StateBadge state={stateOf(site)} />
-          {mayManage && <SiteMenu site={site} />}
+          {mayManage && <SiteMenu site={site} hasSchedule={schedule !== null} />}
         </>
       }
     >
       {site.role !== "invited" && <Details site={site} />}
-{snapshots}
+      {snapshots}
     </Card>
   );
 }
 
-function SiteMenu({ site }: { site: Site }) {
+function SiteMenu({ site, hasSchedule }: { site: Site; hasSchedule: boolean }) {
   const leads = site.role === "leading";
   return (
     <ActionMenu
       label="Actions for the second site"
       actions={{
         "Compare now": leads && syncSites,
-        "Change options": leads && (() => lead(site.has_schedule, site)),
+        "Change options": leads && (() => lead(hasSchedule, site)),
         "Hand over": leads && (() => handOver()),
         "Take over": site.role === "following" && (() => promote()),
         [site.role === "invited" ? "Withdraw the invitation" : "End the pairing"]: () => endPairing(site),
@@ -130,7 +131,6 @@ function Details({ site }: { site: Site }) {
           Buckets: number(site.buckets),
           "Users, keys and policies": number(site.identities),
           Waiting: site.buckets_unlinked > 0 && count(site.buckets_unlinked, "bucket"),
-          "Replaced at the follower": site.replaced.join(", "),
           "Left out": site.options.exclude.join(", "),
         }}
       />
@@ -142,7 +142,13 @@ function Details({ site }: { site: Site }) {
         columns={[
           {
             title: "What differs",
-            cell: ({ name, kind, detail }) => <Subject name={name} detail={DIFFERENCES[kind]} error={detail} />,
+            cell: ({ name, kind, detail }) => (
+              <Subject
+                name={name}
+                detail={name.startsWith("replaced/") ? REPLACED : DIFFERENCES[kind]}
+                error={detail}
+              />
+            ),
           },
         ]}
       />

@@ -87,7 +87,8 @@ const CHANGES = {
   repair: {
     title: "Repair the destination?",
     submit: "Repair",
-    effect: "Failing keys are retried, and the destination gets what it lacks, even versions that somebody has deleted there on purpose. If it is gone, it is created again.",
+    effect:
+      "Failing keys are retried, and the destination gets what it lacks, even versions that somebody has deleted there on purpose. If it is gone, it is created again.",
   },
   remove: {
     title: "Stop replicating?",

@@ -57,7 +57,12 @@ export const editSchedule = (bucket: string, schedule: Schedule | null) =>
 
 export type Schedule = Received<"SnapshotSchedule">;
 
-export function askForSchedule(schedule: Schedule | null, command: string, args: string[], save: (body: Schedule) => Promise<unknown>) {
+export function askForSchedule(
+  schedule: Schedule | null,
+  command: string,
+  args: string[],
+  save: (body: Schedule) => Promise<unknown>,
+) {
   const { every_seconds, keep } = schedule ?? { every_seconds: UNITS.d, keep: 7 };
   const [unit, seconds] = Object.entries(UNITS).find(([, seconds]) => every_seconds % seconds === 0) ?? ["s", 1];
   const secondsOf = (values: FormValues) =>

@@ -7,7 +7,7 @@ use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{LinkInfo, LinkProblem};
-use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
+use crate::site::{REPLACED, SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 pub(super) const ABOUT: &str = "the site";
@@ -135,23 +135,14 @@ impl SiteInfo {
                 false => note(*code, ABOUT, what, *remedy),
             })
         });
-        let replaced = some_of(self.replaced.iter().map(String::as_str).collect()).map(|names| {
+        let names = self.differences.iter().map(|it| &it.name);
+        let replaced = some_of(names.filter_map(|it| it.strip_prefix(REPLACED)).collect()).map(|names| {
             let what = format!("Both sites had changed these, and the follower's change is lost: {names}.");
             let remedy = "If it was a revocation, repeat it at the leader. Once nothing else differs, `ringfort site sync --overwrite` ends this note.";
             note(FindingCode::SiteReplaced, ABOUT, what, remedy)
         });
-        let is_exposed = self.role == SiteRole::Following && self.options.version_deletes;
-        let unprotected = (is_exposed && !self.has_schedule).then(|| {
-            let what = "This site has no schedule of snapshots, so a stolen key can erase objects at both sites.";
-            let remedy = "Run `ringfort site schedule --every 1h --keep 72` at both sites.";
-            note(FindingCode::SiteUnprotected, ABOUT, what.to_owned(), remedy)
-        });
-        let findings = stuck.into_iter().chain(differences);
-        findings
-            .chain(self.unsent_buckets())
-            .chain(replaced)
-            .chain(unprotected)
-            .collect()
+        let findings = stuck.into_iter().chain(differences).chain(replaced);
+        findings.chain(self.unsent_buckets()).collect()
     }
 
     /// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.

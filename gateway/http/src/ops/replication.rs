@@ -48,13 +48,9 @@ pub(super) async fn receive_replica(
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
     }
-    if request.key.as_ref().is_some_and(|it| it.is_of_peer_site())
-        && let Some(Ok(seen)) = request
-            .routed
-            .query
-            .get(SITE_REVISION)
-            .map(str::parse::<u64>)
-    {
+    let seen = request.routed.query.get(SITE_REVISION);
+    let is_of_site = request.key.as_ref().is_some_and(|it| it.is_of_peer_site());
+    if is_of_site && let Some(Ok(seen)) = seen.map(str::parse::<u64>) {
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
             .map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;

@@ -161,10 +161,11 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         SiteCheckOverdue => site(it).age_ms = Some(LONG),
         SiteConflict => site_difference(it, SiteDifferenceKind::Conflict),
         SiteChanged => site_difference(it, SiteDifferenceKind::Changed),
-        SiteReplaced => site(it).replaced.push("bucket/photos".to_owned()),
-        SiteUnprotected => {
-            let site = site(it);
-            (site.role, site.options.version_deletes) = (SiteRole::Following, true);
+        SiteReplaced => {
+            site_difference(it, SiteDifferenceKind::Own);
+            it.site.as_mut().unwrap().differences[0]
+                .name
+                .insert_str(0, "replaced/");
         }
         SiteRefused => site_difference(it, SiteDifferenceKind::Refused),
         SiteBucketsClosed => site_difference(it, SiteDifferenceKind::Closed),

@@ -84,6 +84,13 @@ fn policy(user: &str, effect: &str) -> IdentityChange {
     }
 }
 
+async fn replaced(at: &Site) -> Vec<String> {
+    let listed = at.pairing().await.differences.into_iter();
+    listed
+        .filter_map(|it| it.name.strip_prefix(site::REPLACED).map(str::to_owned))
+        .collect()
+}
+
 async fn create_kms_key(site: &Site) {
     let body = CreateKmsKey {
         name: "payroll".to_owned(),
@@ -154,17 +161,14 @@ fn a_change_at_both_sites_loses_no_revocation_silently() {
                 "identity/root/user/disabled".to_owned(),
             );
             assert_eq!(site.problems().await, [changed]);
-            assert_eq!(
-                site.pairing().await.replaced,
-                ["identity/root/user/narrowed"]
-            );
+            assert_eq!(replaced(site).await, ["identity/root/user/narrowed"]);
         }
 
         change(&there, disable()).await;
         there.sync().await;
         assert_eq!(there.problems().await, []);
         there.gateway().sites().sync(true).await.unwrap();
-        assert!(there.pairing().await.replaced.is_empty());
+        assert!(replaced(&there).await.is_empty());
     });
 }
 

@@ -210,7 +210,7 @@ impl<'a> Mirror<'a> {
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
-            Err(why) if why.contains("differs between the sites") => {
+            Err(why) if why.contains("differs at one site") => {
                 self.define_missing().await.and(Err(why))
             }
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
