@@ -48,6 +48,8 @@ pub(crate) async fn hand_over(
             why: Some(why),
             paused_ms: None,
             staying: Vec::new(),
+            is_refused: outcome == HandoverOutcome::Blocked,
+            warnings: Vec::new(),
             roles: Vec::new(),
         });
     }
@@ -99,6 +101,9 @@ pub(crate) async fn unsent(
     if body.discard {
         caller.require(Right::ManageReplication)?;
         caller.require(Right::Recover)?;
+    }
+    if body.erased {
+        state.sites.check_peer_intact().await?;
     }
     let page = state.replicator.unsent_page(&bucket, &body).await?;
     if body.discard && !page.changes.is_empty() {

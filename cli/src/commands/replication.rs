@@ -70,12 +70,12 @@ pub(crate) enum ReplicationCommand {
     Standby(failover::StandbyArgs),
     /// At the leader: hand over to the other site without losing a write. The same command there switches back
     #[command(alias = "failback")]
-    Failover(failover::SwitchArgs),
+    Failover(failover::FailoverArgs),
     /// At the second site: take over from a leader that is lost, and show up to when the copy is complete
     Promote(failover::SwitchArgs),
     /// Show which site accepts writes. Exit code 1 if a bucket has unsent changes, or two leaders
     Role(failover::RoleArgs),
-    /// At a deposed site: list, save, keep or discard what it never sent. Exit code 1 if it only lists something, or fails
+    /// At a follower: list, save, keep or discard what only it has. Exit code 1 if it only lists something, or fails
     Unsent(unsent::UnsentArgs),
 }
 

@@ -50,6 +50,9 @@ pub struct RoleChange {
     pub all: bool,
     /// `REMOTE` or `REMOTE/BUCKET`; `None`: the one that the bucket's role or its only link names.
     pub peer: Option<String>,
+    /// Only for a handover: switch even if clients could tell the paired sites apart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// What a bucket accepts.
@@ -183,6 +186,12 @@ pub struct Handover {
     pub paused_ms: Option<u64>,
     /// In a switch of all buckets, those that are not replicated there, and still accept writes here.
     pub staying: Vec<String>,
+    /// Whether it is blocked until an operator acts.
+    #[serde(default)]
+    pub is_refused: bool,
+    /// What clients may notice after the switch.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// The buckets that have a role by now.
     pub roles: Vec<BucketRoleInfo>,
 }
@@ -195,6 +204,9 @@ pub struct UnsentRequest {
     pub after: Option<String>,
     /// Whether to delete the page's objects and delete markers for good.
     pub discard: bool,
+    /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub erased: bool,
 }
 
 /// What the primary never got.
@@ -205,7 +217,7 @@ pub enum UnsentKind {
     Object,
     /// A delete marker.
     DeleteMarker,
-    /// The latest tags, retention or legal hold of a version that it has.
+    /// The latest tags, retention, legal hold or ACL of a version that it has.
     Labels,
 }
 

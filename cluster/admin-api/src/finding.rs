@@ -222,6 +222,8 @@ findings! {
         "Remove the causes that `ringfort replication show` names, and run `ringfort replication repair`.";
     /// A check has found that the copy differs.
     ReplicationIncomplete = "replication-incomplete", RemoteCopy, [], "Run `ringfort replication repair`.";
+    /// Some keys read differently at the follower, so a planned switch may be refused.
+    ReplicationKeysDiffer = "replication-keys-differ", RemoteCopy, [], "Run `ringfort replication unsent` there, with and without `--erased`.";
     /// Events have expired unsent, so deletions may be missing.
     ReplicationGap = "replication-gap", RemoteCopy, [], "Run `ringfort replication compare`, and then repeat it with `--accept`.";
     /// A rule replicates the deletion of versions, but its remote does not allow that.

@@ -109,6 +109,12 @@ extension_tags! {
     TAG_STAMP = 4 / 202;
     /// The same for its legal hold.
     HOLD_STAMP = 4 / 203;
+    /// The same for its ACL.
+    ACL_STAMP = 5 / 200;
+    /// Present until the paired site has an object's last change of its ACL.
+    ACL_UNSENT = 5 / 201;
+    /// What tells a bucket from itself before its site was last paired.
+    BUCKET_INCARNATION = 5 / 202;
     /// The tags that an object's copies may still have.
     EARLIER_TAGS = 4 / 204;
     /// What was last written under a key in stores that are no Ringforts.

@@ -4,6 +4,7 @@
 use crate::bucket_register::raising;
 use crate::buckets::to_bucket;
 use crate::model::bucket::{BucketRole, RoleState, Term};
+use crate::paired_bucket::LEADER_LOCK;
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -92,6 +93,7 @@ impl Bucket {
         self.check_open()?;
         let why = match operation {
             Operation::Replica(ReplicaOperation::Role) => return Ok(()),
+            Operation::Replica(ReplicaOperation::List) if self.has_site_rule() => return Ok(()),
             Operation::Replica(_) if self.role.is_some() && !self.is_demoted() => PROMOTED,
             _ if operation.changes_versions() && !self.accepts_writes() => READ_ONLY,
             _ => return Ok(()),
@@ -138,7 +140,11 @@ impl Catalog {
         self.change_rules(bucket, &|record| {
             let current = to_bucket(&bucket.name, record)?;
             let role = decide(&current);
-            Ok((role != current.role).then(|| raising(record).with_role(role.as_ref())))
+            let mut next = raising(record).with_role(role.as_ref());
+            if current.accepts_writes() && current.has_site_rule() {
+                next.extensions.set(LEADER_LOCK, current.lock.as_ref());
+            }
+            Ok((role != current.role).then_some(next))
         })
         .await?;
         let current = self.bucket_fresh(&bucket.name).await?;

@@ -314,6 +314,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         quota: record.quota().map_err(corrupt)?,
         rate_limit: record.rate_limit().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
+        pairing: record.pairing().map_err(corrupt)?,
         has_replicas: record
             .extensions
             .bytes(ExtensionTag::BUCKET_REPLICAS)

@@ -36,6 +36,7 @@ mod leading_slash;
 mod mirror;
 mod model;
 mod object_lock;
+mod paired_bucket;
 #[cfg(test)]
 mod pin_tests;
 mod poll;
@@ -100,6 +101,7 @@ pub use model::snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError,
     SnapshotSchedule, Snapshots, check_snapshot_name,
 };
+pub use paired_bucket::BucketPairing;
 pub use poll::CachedPoll;
 pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};

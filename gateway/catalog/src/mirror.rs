@@ -7,6 +7,7 @@ use crate::bucket_register::{bucket_name, raising};
 use crate::buckets::to_bucket;
 use crate::identities::Entity;
 use crate::identities::bindings::BINDINGS;
+use crate::paired_bucket::INCARNATION;
 use crate::record::{self, BucketRecord, KeyRecord, RecordError, read_extension};
 use crate::registers::PreparedWrite;
 use crate::{Bucket, Catalog, CatalogError, SHARDS_MAX, access_keys, quota};
@@ -272,6 +273,7 @@ impl Catalog {
     }
 
     /// Prepares to give a bucket this access, and versioning. If it does not exist, it is created with both, in one write.
+    /// One that a new pairing adopts gets a new incarnation, because it may have been rolled back.
     ///
     /// # Errors
     /// `Busy` if it is no longer `found`; `Invalid`; or if the register could not be read.
@@ -281,6 +283,7 @@ impl Catalog {
         (name, found): (&BucketName, Option<BucketId>),
         access: &BucketAccess,
         shard_count: u16,
+        is_adopted: bool,
     ) -> Result<MirrorWrite, CatalogError> {
         if !(1..=SHARDS_MAX).contains(&shard_count) {
             return Err(CatalogError::Invalid("it has too many shards".to_owned()));
@@ -301,7 +304,11 @@ impl Catalog {
         let record = record
             .with_versioning(Versioning::Enabled)
             .with_access(access);
-        let record = record.map_err(|it| corrupt(name.as_str(), it))?;
+        let mut record = record.map_err(|it| corrupt(name.as_str(), it))?;
+        if is_adopted && self.supports(ExtensionTag::BUCKET_INCARNATION) {
+            let drawn = self.coordinator.environment().random_below(u64::MAX);
+            record.extensions.set(INCARNATION, Some(&drawn));
+        }
         // A record that cannot be decoded would put the bucket out of reach.
         to_bucket(name, &record)?;
         let body = Some(record::encode(&record).into());

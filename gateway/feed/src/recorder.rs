@@ -178,7 +178,10 @@ impl Recorder<'_> {
                 differs(ExtensionTag::LEGAL_HOLD) || differs(ExtensionTag::HOLD_STAMP),
                 EventKind::LegalHoldPut,
             ),
-            (differs(ExtensionTag::ACCESS_LIST), EventKind::AclPut),
+            (
+                differs(ExtensionTag::ACCESS_LIST) || differs(ExtensionTag::ACL_STAMP),
+                EventKind::AclPut,
+            ),
             (differs(ExtensionTag::STORAGE_CLASS), EventKind::Transition),
         ];
         let changed = labels.into_iter().filter(|(is_changed, _)| *is_changed);

@@ -15,12 +15,17 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, Seen};
 use ringfort_objects::multipart::ended_between;
 use ringfort_objects::{Actor, KeyMutation, ObjectHandle, Objects};
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject, ScheduledExpiry};
 use ringfort_types::event::{Cause, EventSource};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead, OpenUpload};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The positions of some versions of each key.
+pub(crate) type Removable = BTreeMap<ObjectKey, BTreeSet<Ballot>>;
 
 /// A bucket and the rules that apply to it.
 #[derive(Clone, Copy)]
@@ -29,6 +34,8 @@ pub(crate) struct Expiry<'a> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) lifecycle: &'a Lifecycle,
     pub(crate) day: LifecycleDay,
+    /// At a follower, what the leader no longer has. Below a kept copy, any other version may be the leader's current one.
+    pub(crate) removable: Option<&'a Removable>,
 }
 
 struct Rules;

@@ -6,6 +6,7 @@
 
 use super::Expiry;
 use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use crate::expire::Removable;
 use crate::metrics;
 use crate::record::{LifecycleJob, Removed};
 use futures_util::FutureExt as _;
@@ -19,6 +20,7 @@ use ringfort_jobs::{
     schedule,
 };
 use ringfort_objects::{BucketPass, Objects};
+use ringfort_replication::Replicator;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
@@ -41,10 +43,11 @@ const SHORTEST: Duration = Duration::from_millis(500);
 
 /// Applies the rules of all buckets. Never returns.
 #[boxed]
-pub async fn apply_rules(objects: Objects, tiers: Tiers, day: Duration) {
+pub async fn apply_rules(objects: Objects, tiers: Tiers, replicator: Replicator, day: Duration) {
     let worker = Worker {
         objects: objects.clone(),
         tiers,
+        replicator,
         day: LifecycleDay::lasting(day),
         poll_every: (day / POLLS_PER_DAY).max(SHORTEST),
         known: Mutex::default(),
@@ -55,6 +58,7 @@ pub async fn apply_rules(objects: Objects, tiers: Tiers, day: Duration) {
 struct Worker {
     objects: Objects,
     tiers: Tiers,
+    replicator: Replicator,
     day: LifecycleDay,
     poll_every: Duration,
     known: Mutex<KnownBuckets>,
@@ -240,6 +244,25 @@ impl Worker {
         Ok(Step::Done)
     }
 
+    /// `None` unless the bucket follows the paired site. Without that site's answer, no version may go.
+    async fn ask_leader(&self, bucket: &Bucket, found: &[ExpiryCandidate]) -> Option<Removable> {
+        let kinds = [ExpiryKind::OlderVersion, ExpiryKind::DeleteMarker];
+        let keys: BTreeSet<_> = found
+            .iter()
+            .filter(|it| kinds.contains(&it.what))
+            .map(|it| it.key.clone())
+            .collect();
+        if !bucket.follows_site() || keys.is_empty() {
+            return None;
+        }
+        let absent = self.replicator.absent_at_leader(bucket, keys).await;
+        let absent = absent.inspect_err(|error| {
+            metrics::lifecycle_failed();
+            tracing::warn!(bucket = bucket.name.as_str(), %error, "cannot ask the leader; older versions stay until tomorrow");
+        });
+        Some(absent.unwrap_or_default())
+    }
+
     /// Removes what was found, a few keys at a time.
     async fn remove_all(
         &self,
@@ -247,7 +270,9 @@ impl Worker {
         found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
+        let removable = self.ask_leader(survey.bucket, &found).await;
         let expiry = Expiry {
+            removable: removable.as_ref(),
             objects: &self.objects,
             bucket: survey.bucket,
             lifecycle: survey.lifecycle,
@@ -405,6 +430,7 @@ mod tests {
                 quota: Default::default(),
                 rate_limit: Default::default(),
                 policy: None,
+                pairing: Default::default(),
                 has_replicas: false,
                 role: None,
                 import: None,

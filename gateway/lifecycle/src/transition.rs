@@ -28,6 +28,7 @@ pub fn run_queued_transition<'a>(
             return Ok(());
         };
         let expiry = Expiry {
+            removable: None,
             objects: tiers.objects(),
             bucket,
             lifecycle,

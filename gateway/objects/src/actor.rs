@@ -44,6 +44,11 @@ pub trait Actor: Sync {
         Invocation::default()
     }
 
+    /// Whether it is the paired site, whose replicas are stored as they are.
+    fn is_peer_site(&self) -> bool {
+        false
+    }
+
     /// Whether it has been tried before.
     fn retry_status(&self) -> RetryStatus {
         RetryStatus::Untracked

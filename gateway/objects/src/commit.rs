@@ -198,7 +198,7 @@ impl ObjectHandle<'_> {
             let object = self.in_bucket(reloaded.as_deref());
             let (bucket, now_ms) = (object.bucket, self.now_ms());
             object.check_writable()?;
-            let reservation = &if mutation.needs_quota() {
+            let reservation = &if mutation.needs_quota() && !self.actor.is_peer_site() {
                 quotas.reservation(bucket).await
             } else {
                 QuotaReservation::default()
@@ -309,7 +309,7 @@ impl ObjectHandle<'_> {
         exact: impl Future<Output = Option<UsageDelta>> + Send,
     ) -> Result<(), OperationError> {
         let quotas = self.objects.quotas();
-        if quotas.reservation(self.bucket).await.fits(most) {
+        if self.actor.is_peer_site() || quotas.reservation(self.bucket).await.fits(most) {
             return Ok(());
         }
         let Some(exact) = exact.await else {

@@ -147,7 +147,8 @@ impl Objects {
 #[derive(Clone, Copy)]
 pub struct ObjectHandle<'a> {
     pub(crate) objects: &'a Objects,
-    pub(crate) actor: &'a dyn Actor,
+    /// On whose behalf it acts.
+    pub actor: &'a dyn Actor,
     /// The bucket.
     pub bucket: &'a Bucket,
     /// The key.

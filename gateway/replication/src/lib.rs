@@ -16,6 +16,7 @@ mod error;
 mod failover;
 mod link;
 pub mod metrics;
+mod mirror;
 mod plain;
 mod protocol;
 mod receive;
@@ -57,6 +58,8 @@ pub struct Replicator {
     gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
+    /// How far this process has compared each link for a planned switch.
+    rounds: Arc<Mutex<BTreeMap<LinkName, mirror::round::Round>>>,
     wakeups: Arc<send::wakeups::Wakeups>,
     /// What this process has read of the events that each link has yet to send.
     tallies: Arc<Mutex<BTreeMap<LinkName, send::backlog::LogTally>>>,
@@ -76,6 +79,7 @@ impl Replicator {
             check_every: CHECK_EVERY,
             gate: None,
             unrecorded: Arc::default(),
+            rounds: Arc::default(),
             wakeups: Arc::default(),
             tallies: Arc::default(),
         }

@@ -129,6 +129,7 @@ impl Sites {
         if changes.iter().any(Change::may_revoke_identity) {
             self.catalog.settle_keys().await?;
         }
+        self.note_leader_locks(pair, &offer.inventory).await?;
         if work.waiting().next().is_none() {
             for refusal in self.refusals(offer, &own).await? {
                 work.differs(refusal);

@@ -74,7 +74,7 @@ impl Sites {
         let Some((found, own)) = self.catalog.bucket_access(name).await? else {
             let write = self
                 .catalog
-                .prepare_bucket((name, None), access, shards)
+                .prepare_bucket((name, None), access, shards, false)
                 .await?;
             let role = Some(RoleState::Secondary);
             return Ok(Step::Bucket(write, Written::Created(digest), role));
@@ -82,7 +82,10 @@ impl Sites {
         let is_copy = own.origin == access.origin;
         if own.owner == access.owner && (is_copy || change.may_adopt) {
             let place = (name, Some(found.reference.id));
-            let write = self.catalog.prepare_bucket(place, access, shards).await?;
+            let write = self
+                .catalog
+                .prepare_bucket(place, access, shards, !was_followed)
+                .await?;
             // A copy without a role has accepted writes, which the leader may lack.
             let role = Some(match is_copy {
                 true => RoleState::Deposed,

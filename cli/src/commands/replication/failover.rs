@@ -18,9 +18,9 @@ const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Buckets {
+pub(super) struct Buckets {
     /// The bucket
-    bucket: Option<String>,
+    pub(super) bucket: Option<String>,
     /// Every bucket to which this applies
     #[arg(long)]
     all: bool,
@@ -29,7 +29,12 @@ struct Buckets {
 impl Buckets {
     fn with_peer(self, peer: Option<String>) -> RoleChange {
         let Self { bucket, all } = self;
-        RoleChange { bucket, all, peer }
+        RoleChange {
+            bucket,
+            all,
+            peer,
+            force: false,
+        }
     }
 }
 
@@ -53,6 +58,15 @@ pub(crate) struct SwitchArgs {
     to: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct FailoverArgs {
+    /// Switch even if clients could tell the paired sites apart
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    args: SwitchArgs,
 }
 
 #[derive(Args)]
@@ -90,8 +104,11 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     show_changed(&args.admin, &list)
 }
 
-pub(super) async fn fail_over(args: SwitchArgs) -> Result<ExitCode, Failure> {
+pub(super) async fn fail_over(
+    FailoverArgs { force, args }: FailoverArgs,
+) -> Result<ExitCode, Failure> {
     let (client, body) = (args.admin.client()?, args.buckets.with_peer(args.to));
+    let body = RoleChange { force, ..body };
     let request = || client.call(PostHandover { body: body.clone() });
     let first = request().await.map_err(strict)?;
     let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
@@ -119,6 +136,9 @@ fn print_switch(handover: &Handover) {
     for bucket in &handover.staying {
         anstream::println!("{bucket}: NOT SWITCHED, because it is not replicated there");
     }
+    for warning in &handover.warnings {
+        anstream::eprintln!("warning: {}", printable(warning));
+    }
     if let Some(ms) = handover.paused_ms {
         anstream::println!(
             "writes were stopped for {}.{} s",
@@ -133,11 +153,13 @@ fn assess(handover: Handover) -> Verdict<Handover> {
     match handover.outcome {
         HandoverOutcome::Waiting => Verdict::Waiting(progress),
         // Another try after a fence could stop the writers again.
-        HandoverOutcome::Blocked if handover.paused_ms.is_none() => Verdict::Blocked {
-            progress,
-            patience: PATIENCE,
-            outcome: Ok(handover),
-        },
+        HandoverOutcome::Blocked if handover.paused_ms.is_none() && !handover.is_refused => {
+            Verdict::Blocked {
+                progress,
+                patience: PATIENCE,
+                outcome: Ok(handover),
+            }
+        }
         HandoverOutcome::Blocked | HandoverOutcome::Done => Verdict::Done(handover),
     }
 }
@@ -148,7 +170,7 @@ pub(super) async fn role(args: RoleArgs) -> Result<ExitCode, Failure> {
         let body = RoleChange {
             bucket: bucket.clone(),
             all: *all,
-            peer: None,
+            ..RoleChange::default()
         };
         client.call(PostRoleRemoval { body }).await
     } else {

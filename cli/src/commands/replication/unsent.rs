@@ -1,6 +1,6 @@
 //! `ringfort replication unsent`: what a deposed site never sent.
 
-use super::failover::print_roles;
+use super::failover::{self, Buckets, print_roles};
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, printable};
 use crate::failure::{FAILED, Failure};
@@ -9,9 +9,10 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::failover::{
-    PostUnsentKept, PostUnsentPage, PostUnsentRead, UnsentChange, UnsentKind, UnsentRead,
-    UnsentRequest,
+    BucketRoleKind, PostUnsentKept, PostUnsentPage, PostUnsentRead, UnsentChange, UnsentKind,
+    UnsentRead, UnsentRequest,
 };
+use ringfort_admin_api::site::SITE_REMOTE;
 use serde::Serialize;
 use serde_json::json;
 use std::fs::{DirBuilder, File};
@@ -25,9 +26,12 @@ const NAME_CHARS_MAX: usize = 80;
 
 #[derive(Args)]
 pub(crate) struct UnsentArgs {
-    /// The bucket
-    bucket: String,
-    /// Save the objects in this folder, with a list of all changes in unsent.json
+    #[command(flatten)]
+    buckets: Buckets,
+    /// At a follower, select the kept copies instead: versions that were erased only at the leader
+    #[arg(long, conflicts_with = "keep")]
+    erased: bool,
+    /// Save the objects in this folder, with a list of all changes in unsent.json. With --all, each bucket gets a subfolder
     #[arg(long, value_name = "FOLDER")]
     fetch: Option<PathBuf>,
     /// Keep the changes here. The next switch back replicates them, below anything newer
@@ -42,6 +46,7 @@ pub(crate) struct UnsentArgs {
 
 #[derive(Serialize)]
 struct Entry {
+    bucket: String,
     #[serde(flatten)]
     change: UnsentChange,
     /// Its name in the folder.
@@ -49,36 +54,51 @@ struct Entry {
 }
 
 pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
-    let (client, bucket) = (args.admin.client()?, &args.bucket);
-    let mut entries = list(&args.admin, bucket, false).await?;
-    if let Some(folder) = &args.fetch {
-        fetch_all(&client, bucket, &mut entries, folder).await?;
+    let (client, named) = (args.admin.client()?, &args.buckets.bucket);
+    let mut buckets = Vec::from_iter(named.clone());
+    if named.is_none() {
+        let mut all = failover::roles(&client, None).await?;
+        all.retain(|it| matches!(it.role, BucketRoleKind::Deposed | BucketRoleKind::Secondary));
+        all.retain(|it| !args.erased || it.peer == Some(format!("{SITE_REMOTE}/{}", it.bucket)));
+        buckets.extend(all.into_iter().map(|it| it.bucket));
     }
-    // Nothing is given up unless all of it has been saved.
+    if buckets.is_empty() {
+        return Err(Failure::failed("no bucket here follows another site"));
+    }
+    // Nothing of a bucket is given up unless all of it has been saved.
     let is_clean = |entries: &[Entry]| entries.iter().all(|it| it.change.error.is_none());
-    if args.discard && is_clean(&entries) {
-        let discarded = list(&args.admin, bucket, true).await?;
-        if args.fetch.is_none() || !is_clean(&discarded) {
-            entries = discarded;
+    let (mut entries, mut roles) = (Vec::new(), Vec::new());
+    for bucket in buckets {
+        let mut found = list(&args, &bucket, false).await?;
+        if let Some(mut folder) = args.fetch.clone() {
+            folder.extend(named.is_none().then_some(&bucket));
+            fetch_all(&client, &bucket, &mut found, &folder).await?;
         }
+        if args.discard && is_clean(&found) {
+            let discarded = list(&args, &bucket, true).await?;
+            if args.fetch.is_none() || !is_clean(&discarded) {
+                found = discarded;
+            }
+        }
+        if (args.keep || args.discard) && !args.erased && is_clean(&found) {
+            let kept = args.admin.call_strict(PostUnsentKept { bucket }).await?;
+            roles.extend(kept.roles);
+        }
+        entries.extend(found);
     }
-    let is_settled = (args.keep || args.discard) && is_clean(&entries);
-    let mut roles = Vec::new();
-    if is_settled {
-        let bucket = bucket.clone();
-        roles = args
-            .admin
-            .call_strict(PostUnsentKept { bucket })
-            .await?
-            .roles;
-    }
+    let what = match args.erased {
+        true => "versions that were erased only at the leader",
+        false => "changes that were never sent",
+    };
     let report = json!({ "changes": entries, "roles": roles });
     args.admin.print(report, |_| {
-        entries.iter().for_each(print_entry);
-        anstream::println!("changes that were never sent: {}", entries.len());
+        for entry in &entries {
+            print_entry(entry, named.is_none());
+        }
+        anstream::println!("{what}: {}", entries.len());
         print_roles(&roles);
     })?;
-    let is_handled = is_settled || args.fetch.is_some() || entries.is_empty();
+    let is_handled = args.keep || args.discard || args.fetch.is_some() || entries.is_empty();
     Ok(ExitCode::from(if is_handled && is_clean(&entries) {
         0
     } else {
@@ -86,13 +106,27 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     }))
 }
 
-async fn list(admin: &AdminArgs, bucket: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
+async fn list(args: &UnsentArgs, name: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
     let (mut entries, mut after) = (Vec::new(), None);
     loop {
-        let (bucket, body) = (bucket.to_owned(), UnsentRequest { after, discard });
-        let page = admin.call_strict(PostUnsentPage { bucket, body }).await?;
+        let (bucket, body) = (
+            name.to_owned(),
+            UnsentRequest {
+                after,
+                discard,
+                erased: args.erased,
+            },
+        );
+        let page = args
+            .admin
+            .call_strict(PostUnsentPage { bucket, body })
+            .await?;
         let changes = page.changes.into_iter();
-        entries.extend(changes.map(|change| Entry { change, file: None }));
+        entries.extend(changes.map(|change| Entry {
+            bucket: name.to_owned(),
+            change,
+            file: None,
+        }));
         after = page.next;
         if after.is_none() {
             return Ok(entries);
@@ -189,17 +223,27 @@ fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
 }
 
-fn print_entry(Entry { change, file }: &Entry) {
+fn print_entry(
+    Entry {
+        bucket,
+        change,
+        file,
+    }: &Entry,
+    names_bucket: bool,
+) {
     let what = match change.kind {
         UnsentKind::Object => format!("object of {} bytes", change.size),
         UnsentKind::DeleteMarker => "delete marker".to_owned(),
-        UnsentKind::Labels => "tags or lock of an object".to_owned(),
+        UnsentKind::Labels => "tags, lock or ACL of an object".to_owned(),
     };
     let end = match (&change.error, file) {
         (Some(error), _) => format!(": FAILED: {error}"),
         (None, Some(file)) => format!(": saved as {file}"),
         (None, None) => String::new(),
     };
+    if names_bucket {
+        anstream::print!("{}/", printable(bucket));
+    }
     let (key, id, date) = (&change.key, &change.version_id, moment(change.modified_ms));
     anstream::println!(
         "{}",

@@ -26,6 +26,24 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(note(FindingCode::ReplicationUnchecked, "", what, remedy).passing());
     }
     for link in &status.bucket_replication {
+        let (bucket, count) = (
+            &link.bucket,
+            link.evidence.as_ref().map_or(0, |it| it.extra_keys),
+        );
+        if link.remote == SITE_REMOTE && count > 0 {
+            let what = format!(
+                "Keys of {bucket} that read differently at the follower: at least {count}."
+            );
+            let remedy = format!(
+                "There, `ringfort replication unsent {bucket}` lists the changes that only a switch would bring here. With `--erased`, it lists the copies of what was erased here, which can block a switch."
+            );
+            findings.push(note(
+                FindingCode::ReplicationKeysDiffer,
+                &about(link),
+                what,
+                remedy,
+            ));
+        }
         findings.extend(
             problems(status, link)
                 .into_iter()

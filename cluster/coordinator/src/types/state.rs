@@ -120,6 +120,8 @@ pub(crate) fn change_needs_room(
     let records = [
         ExtensionTag::TAG_STAMP,
         ExtensionTag::HOLD_STAMP,
+        ExtensionTag::ACL_STAMP,
+        ExtensionTag::ACL_UNSENT,
         ExtensionTag::EARLIER_TAGS,
     ];
     let labels = |head: &ObjectHead| -> usize {

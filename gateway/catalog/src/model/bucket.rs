@@ -51,6 +51,8 @@ pub struct Bucket {
     pub policy: Option<Arc<BucketPolicy>>,
     /// Who else may use it.
     pub sharing: Sharing,
+    /// What the pairing of its site has noted.
+    pub pairing: crate::BucketPairing,
     /// Whether another Ringfort has replicated into it.
     pub has_replicas: bool,
     /// Its part in a pair of sites, if an operator has given it one.

@@ -70,6 +70,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         quota: Default::default(),
         rate_limit: Default::default(),
         policy: None,
+        pairing: Default::default(),
         has_replicas: false,
         role: None,
         import: None,

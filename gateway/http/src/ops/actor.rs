@@ -94,6 +94,10 @@ impl Actor for RequestContext {
             .with(&bucket.reference.id.0)
     }
 
+    fn is_peer_site(&self) -> bool {
+        self.key.as_ref().is_some_and(|it| it.is_of_peer_site())
+    }
+
     fn retry_status(&self) -> RetryStatus {
         retry_status(self.headers())
     }

@@ -74,8 +74,9 @@ impl Gateway {
         let objects = self.objects().clone();
         let day = self.config().lifecycle_day;
         let tiers = self.tiers().clone();
+        let replicator = self.replicator().clone();
         jobs.spawn("lifecycle", shutdown, move || {
-            apply_rules(objects.clone(), tiers.clone(), day)
+            apply_rules(objects.clone(), tiers.clone(), replicator.clone(), day)
         });
         let catalog = self.catalog().clone();
         jobs.spawn("snapshot-schedule", shutdown, move || {

@@ -125,6 +125,7 @@ async fn an_upload_that_stays_open_is_not_cleared() {
     ));
     let lifecycle = abort_after_a_day();
     let expiry = Expiry {
+        removable: None,
         objects: &Objects::new(Catalog::new(Arc::clone(&coordinator), "us-east-1")),
         bucket: &bucket,
         lifecycle: &lifecycle,

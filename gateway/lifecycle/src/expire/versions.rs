@@ -33,7 +33,7 @@ struct ScannedVersion {
     size: Option<u64>,
     /// Since when the versions below it have been noncurrent.
     since_ms: u64,
-    /// Whether it stays for a snapshot.
+    /// Whether it stays for a snapshot, or because the leader has it.
     is_held: bool,
 }
 
@@ -127,6 +127,11 @@ impl Expiry<'_> {
         Ok(true)
     }
 
+    fn is_at_leader(&self, key: &ObjectKey, id: Ballot) -> bool {
+        self.removable
+            .is_some_and(|all| all.get(key).is_none_or(|it| !it.contains(&id)))
+    }
+
     fn start(&self, state: &KeyState, version: Version) -> ScanPosition {
         let since_ms = state
             .predecessor()
@@ -173,7 +178,8 @@ impl Expiry<'_> {
                 version,
                 size,
                 since_ms,
-                is_held: self.bucket.snapshots.prevent_expiry(stamp),
+                is_held: self.bucket.snapshots.prevent_expiry(stamp)
+                    || self.is_at_leader(key, version.id),
             });
         }
         Ok(page)
@@ -324,6 +330,7 @@ impl Expiry<'_> {
         let expiry = self
             .lifecycle
             .lone_marker_expires(self.day, key.as_str(), marker.made_ms);
+        let expiry = expiry.filter(|_| !self.is_at_leader(key, marker.id));
         let Some(expiry) = expiry.filter(|expiry| expiry.at_ms <= self.now_ms()) else {
             return Ok(false);
         };

@@ -1,6 +1,6 @@
 //! A version as another store describes it, and whether a body matches that description. Pure.
 
-use super::LabelStamps;
+use super::{LabelStamps, ReplicaAcl};
 use crate::limits::OBJECT_BYTES_MAX;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -46,6 +46,9 @@ pub struct Merge {
     pub insertion: Option<Insertion>,
     /// Whether an operator has asked for it, so that it returns even if it was deleted for good.
     pub may_return: bool,
+    /// Sent after the rest, and only to the paired site.
+    #[serde(skip)]
+    pub acl: Option<ReplicaAcl>,
 }
 
 /// A place below the newest version.

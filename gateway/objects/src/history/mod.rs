@@ -3,6 +3,7 @@
 //! An imported history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation
 //! stops every importer that began before.
 
+mod acl;
 mod append;
 mod compare;
 mod cursor;
@@ -22,6 +23,7 @@ mod tests;
 mod transfer;
 mod verification;
 
+pub use acl::ReplicaAcl;
 pub use compare::{KeyRange, Moment};
 pub use cursor::{CopyCursor, CopyTop, DoubtfulWrite};
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge};

@@ -249,6 +249,9 @@ impl ObjectHandle<'_> {
         replica.labels.apply(&mut extensions, self.now_ms());
         if let Some(merge) = &version.merge {
             merge.stamps.store(&mut extensions);
+            if let Some(acl) = &merge.acl {
+                acl.apply(&mut extensions, &self.bucket.owner);
+            }
         }
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
         set_lock(&mut extensions, &locked);
@@ -262,7 +265,11 @@ impl ObjectHandle<'_> {
 
     /// Gives the bucket's default to a lock without a running retention. It counts from now, or an old date would end it early.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        if let Some(default) = self.bucket.lock.and_then(|it| it.default) {
+        // The leader has applied its own default where that was due.
+        let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
+        if let Some(default) = self.bucket.lock.and_then(|it| it.default)
+            && !is_applied
+        {
             let begun = object_lock::begin(&default, self.now_ms().max(modified_ms));
             let running = locked.retention.filter(|it| it.until_ms > self.now_ms());
             locked.retention = running.or(Some(begun));

@@ -10,12 +10,18 @@ use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::merge::SiteId;
 
-/// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
+/// Identifies a bucket to those who replicate into it. It changes if the bucket is created or paired again, or the cluster is recovered.
 #[must_use]
 pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     let layout = catalog.coordinator().layout();
     let era = layout.map(|layout| layout.era).unwrap_or_default();
-    format!("{}.{}", bucket.reference.id, era.0)
+    let drawn = bucket.pairing.incarnation.map(|it| format!(".{it:x}"));
+    format!(
+        "{}.{}{}",
+        bucket.reference.id,
+        era.0,
+        drawn.unwrap_or_default()
+    )
 }
 
 /// Identifies an incarnation in the state of a version.

@@ -39,7 +39,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    fn advance(&mut self, site: SiteId, now_ms: u64) {
+    pub(super) fn advance(&mut self, site: SiteId, now_ms: u64) {
         let highest = self.seen.iter().map(|it| it.0).max().unwrap_or(0);
         let change = (highest.saturating_add(1), site);
         self.include(&[change]);
@@ -75,11 +75,11 @@ impl Stamp {
         (self.at_ms, self.set_by)
     }
 
-    fn follows(&self, other: &Self) -> bool {
+    pub(super) fn follows(&self, other: &Self) -> bool {
         self.has_seen(other) && !other.has_seen(self)
     }
 
-    fn join(&mut self, sent: &Self, is_taken: bool) {
+    pub(super) fn join(&mut self, sent: &Self, is_taken: bool) {
         self.include(&sent.seen);
         if is_taken {
             (self.at_ms, self.set_by) = (sent.at_ms, sent.set_by);
@@ -283,6 +283,9 @@ impl ObjectHandle<'_> {
             }
             Operation::PutObjectLegalHold => stamps.hold.advance(site, self.now_ms()),
             Operation::PutObjectRetention if lock(before) != lock(after) => {}
+            Operation::PutObjectAcl if catalog.supports(ExtensionTag::ACL_STAMP) => {
+                return super::acl::stamp(after, site, self.now_ms());
+            }
             _ => return,
         }
         stamps.store(after);

@@ -10,6 +10,8 @@ use crate::link::check_record::{CheckRecord, Findings, REPLACED};
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::link::record::{LinkIncarnation, LinkName, to_position};
+use crate::mirror::record::SUSPECTS_MAX;
+use crate::protocol::capability::Capability;
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::feed::FeedPosition;
@@ -174,11 +176,17 @@ impl Replicator {
             self.update_check(name, *incarnation, note).await?;
             return self.copy_link_again(name).await;
         }
+        if link.can(Capability::Mirror) && !self.mirror_record(name).await?.has_acls {
+            return self.copy_link_again(name).await;
+        }
         let mut after = check.cursor().map(str::to_owned);
         let mut has_seen_first = false;
         for _ in 0..SAMPLED_VERSIONS.div_ceil(self.catalog.coordinator().scan_page()) {
             has_seen_first |= after.is_none();
-            after = self.check_page(surveyed, &link, after.as_deref()).await?;
+            after = self
+                .check_page(surveyed, &link, after.as_deref())
+                .await?
+                .next;
             if after.is_none() && has_seen_first {
                 break;
             }
@@ -186,14 +194,13 @@ impl Replicator {
         Ok(())
     }
 
-    /// Returns where the next page begins.
     #[boxed]
-    async fn check_page(
+    pub(crate) async fn check_page(
         &self,
         surveyed: &SurveyedLink,
         link: &Link,
         after: Option<&str>,
-    ) -> Result<Option<String>, ReplicationError> {
+    ) -> Result<PairedPage, ReplicationError> {
         let SurveyedLink {
             name,
             incarnation,
@@ -202,7 +209,12 @@ impl Replicator {
             ..
         } = surveyed;
         let page = link.pair(after).await?;
-        let found = self.confirm_faults(link, &page, true).await?.findings();
+        let mut found = self.confirm_faults(link, &page, true).await?.findings();
+        if link.is_pair() {
+            let sample: Vec<_> = page.suspects().take(SUSPECTS_MAX).collect();
+            let differing = self.differing(link, &sample).await?.unwrap_or_default();
+            found.extra_keys = found.extra_keys.max(differing.len() as u64);
+        }
         // A page of which nothing was ever sent would not show that the destination is empty.
         let anchor = check
             .anchor
@@ -237,7 +249,7 @@ impl Replicator {
         if self.update_check(name, *incarnation, note).await? {
             self.copy_link_again(name).await?;
         }
-        Ok(page.next)
+        Ok(page)
     }
 
     /// Keeps the faults that a second look finds too. Except for a lost version, that look must follow the delivery of every
@@ -293,7 +305,7 @@ impl Replicator {
     }
 
     /// Waits for a while until the link has sent every change so far, and returns whether it has.
-    async fn drain(&self, link: &Link) -> Result<bool, ReplicationError> {
+    pub(crate) async fn drain(&self, link: &Link) -> Result<bool, ReplicationError> {
         let position = to_position(self.objects.feeds().barrier(&link.bucket).await?);
         let (name, end) = (
             LinkName::new(&link.bucket, &link.destination),

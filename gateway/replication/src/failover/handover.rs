@@ -8,7 +8,7 @@ use super::exchange::sends_everything;
 use super::run_all;
 use crate::link::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
-use crate::{ReplicationError, Replicator};
+use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
 use ringfort_admin_api::replication::{Arrival, CheckedCopies};
@@ -23,12 +23,18 @@ use tokio::time::{Instant, sleep};
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// How long writes wait for the rest.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
+/// How long one try compares keys.
+const COMPARE_MAX: Duration = Duration::from_secs(10);
+const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: both need `ringfort layout apply --level 5`";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
-/// Why a try has not ended the switch.
-enum Delay {
-    Waiting(String),
+/// Why a try has not ended the switch, worst first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Delay {
+    /// Waiting will not help.
+    Refused(String),
     Blocked(String),
+    Waiting(String),
 }
 
 impl Replicator {
@@ -45,7 +51,7 @@ impl Replicator {
             .partition(|it| !request.all || applies(it));
         let staying = others.iter().filter(|it| it.accepts_writes());
         let staying = staying.map(|it| it.name.as_str().to_owned()).collect();
-        let (mut fenced_at, mut delay) = (None, None);
+        let (mut fenced_at, mut delay, mut warnings) = (None, None, Vec::new());
         let leaving: Vec<_> = buckets
             .iter()
             .filter(|it| !it.is_demoted())
@@ -54,10 +60,14 @@ impl Replicator {
         if !leaving.is_empty() {
             let peers = leaving.iter().map(|it| successor(it, request));
             let peers = all_of(&leaving, peers.collect())?;
-            delay = self.prepare_all(&leaving, &peers).await?;
+            delay = self.prepare_all(&leaving, &peers, request.force).await?;
             if delay.is_none() {
+                let name = LinkName::new(&leaving[0], &peers[0]);
+                if peers[0].remote == SITE_REMOTE && !self.mirror_record(&name).await?.has_acls {
+                    warnings.push(BELOW_LEVEL.to_owned());
+                }
                 fenced_at = Some(Instant::now());
-                delay = self.switch_all(&leaving, &peers).await?;
+                delay = self.switch_all(&leaving, &peers, request.force).await?;
             }
         }
         if delay.is_none() {
@@ -68,10 +78,13 @@ impl Replicator {
         }
         let paused_ms =
             fenced_at.map(|it: Instant| it.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
+        let is_refused = matches!(delay, Some(Delay::Refused(_)));
         let (outcome, why) = match delay {
             None => (HandoverOutcome::Done, None),
             Some(Delay::Waiting(why)) => (HandoverOutcome::Waiting, Some(why)),
-            Some(Delay::Blocked(why)) => (HandoverOutcome::Blocked, Some(why)),
+            Some(Delay::Blocked(why) | Delay::Refused(why)) => {
+                (HandoverOutcome::Blocked, Some(why))
+            }
         };
         let names = buckets.iter().map(|it| it.name.clone()).collect();
         Ok(Handover {
@@ -79,6 +92,8 @@ impl Replicator {
             why,
             paused_ms,
             staying,
+            is_refused,
+            warnings,
             roles: self.roles_of(names).await?,
         })
     }
@@ -89,6 +104,7 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
+        is_forced: bool,
     ) -> Result<Option<Delay>, ReplicationError> {
         let tasks = buckets.iter().zip(peers);
         let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer).boxed());
@@ -97,9 +113,39 @@ impl Replicator {
         if let Some(delay) = outcomes.into_iter().flatten().next() {
             return Ok(Some(delay));
         }
+        let end = Instant::now() + COMPARE_MAX;
+        if !is_forced && let Some(delay) = self.compare_all(buckets, peers, Some(end)).await? {
+            return Ok(Some(delay));
+        }
         // The checks have taken a while.
         let behind = self.drain_all(buckets, peers, CATCH_UP_MAX).await?;
         Ok(behind.map(Delay::Waiting))
+    }
+
+    /// Continues the round of each bucket that goes to the paired site.
+    #[boxed]
+    async fn compare_all(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+        end: Option<Instant>,
+    ) -> Result<Option<Delay>, ReplicationError> {
+        let rounds = buckets.iter().zip(peers).map(|(bucket, peer)| {
+            async move {
+                if peer.remote != SITE_REMOTE {
+                    return Ok::<_, ReplicationError>(None);
+                }
+                let delay = self
+                    .continue_round(&self.survey_link(bucket, peer).await?, end)
+                    .await?;
+                let info = self.survey_link(bucket, peer).await?.info;
+                Ok(delay.or(info.is_blocked().then(|| Delay::Blocked(info.sentence()))))
+            }
+            .boxed()
+        });
+        let rounds = rounds.collect();
+        let delays = all_of(buckets, run_all(rounds).await)?;
+        Ok(delays.into_iter().flatten().min())
     }
 
     #[boxed]
@@ -172,27 +218,25 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
+        is_forced: bool,
     ) -> Result<Option<Delay>, ReplicationError> {
-        let outcome = self.fence_and_hand_over(buckets, peers).await;
+        let outcome = self.fence_and_hand_over(buckets, peers, is_forced).await;
         if !matches!(outcome, Ok(None)) {
             let lifts = buckets.iter().map(|it| self.lift_fence(it).boxed());
             let lifts = lifts.collect();
             all_of(buckets, run_all(lifts).await)?;
         }
-        Ok(outcome?.map(|why| {
-            Delay::Blocked(format!(
-                "the last changes did not arrive in time, so writes go on here: {why}"
-            ))
-        }))
+        outcome
     }
 
-    /// Returns what is behind, if the switch has to be given up.
+    /// Returns why the switch has to be given up, if so.
     #[boxed]
     async fn fence_and_hand_over(
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
-    ) -> Result<Option<String>, ReplicationError> {
+        is_forced: bool,
+    ) -> Result<Option<Delay>, ReplicationError> {
         let fences = buckets.iter().zip(peers);
         let fences = fences.map(|(bucket, peer)| {
             self.change_role(bucket, move |seat, _| seat.fence(peer))
@@ -201,7 +245,12 @@ impl Replicator {
         let fences = fences.collect();
         let fenced = all_of(buckets, run_all(fences).await)?;
         if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX).await? {
-            return Ok(Some(behind));
+            return Ok(Some(Delay::Blocked(format!(
+                "the last changes did not arrive in time, so writes go on here: {behind}"
+            ))));
+        }
+        if !is_forced && let Some(delay) = self.compare_all(&fenced, peers, None).await? {
+            return Ok(Some(delay));
         }
         let handovers = fenced.iter().zip(peers);
         let handovers = handovers.map(|(bucket, peer)| self.hand_over(bucket, peer).boxed());

@@ -9,6 +9,8 @@ use crate::error::shorten;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
+use crate::mirror::kept::absent;
+use crate::protocol::capability::Capability;
 use crate::protocol::message::VersionEntry;
 use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, Replicator};
@@ -18,7 +20,9 @@ use ringfort_admin_api::failover::{
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, RoleState};
-use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicaLabels, ReplicationState};
+use ringfort_objects::history::{
+    HistoryEntry, KeyHistory, ReplicaAcl, ReplicaLabels, ReplicationState,
+};
 use ringfort_objects::{KeyUse, System};
 use ringfort_remote::ListedVersion;
 use ringfort_s3::condition::WriteCondition;
@@ -44,6 +48,10 @@ impl Replicator {
     ) -> Result<UnsentPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         let link = self.link_to_primary(&bucket).await?;
+        if request.erased && !link.is_pair() {
+            let why = "only a bucket that follows the paired site has kept copies";
+            return Err(ReplicationError::invalid(why));
+        }
         let page = link.unsent(request).await?;
         if request.discard {
             self.update_role_record(&bucket, |it| it.scan = None)
@@ -128,7 +136,7 @@ impl Replicator {
     async fn count_page(&self, bucket: &Arc<Bucket>, mut scan: UnsentScan) -> UnsentScan {
         let request = UnsentRequest {
             after: scan.after.clone(),
-            discard: false,
+            ..UnsentRequest::default()
         };
         let page = async { self.link_to_primary(bucket).await?.unsent(&request).await };
         match page.await {
@@ -146,7 +154,10 @@ impl Replicator {
 
     /// Fails unless the peer is the bucket that took over. An empty one with its name would lack everything.
     #[boxed]
-    async fn link_to_primary(&self, bucket: &Arc<Bucket>) -> Result<Link, ReplicationError> {
+    pub(crate) async fn link_to_primary(
+        &self,
+        bucket: &Arc<Bucket>,
+    ) -> Result<Link, ReplicationError> {
         let is_follower = matches!(
             bucket.role_state(),
             Some(RoleState::Secondary | RoleState::Deposed)
@@ -175,14 +186,22 @@ impl Link {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
             let mut keeps_older = false;
-            for (version, kind) in task.never_sent(history, listed).await? {
+            let absent = absent(&history.versions, listed);
+            let selected = match request.erased {
+                true => task.kept_copies(history, &absent).await?,
+                false => task.never_sent(history, listed).await?,
+            };
+            // A kept copy below a version that the leader has cannot become current.
+            let mut positions = history.versions.iter().map(|it| it.position);
+            let shared = positions.rfind(|it| request.erased && !absent.contains(it));
+            for (version, kind) in selected {
                 let mut error = None;
                 if request.discard && kind != UnsentKind::Labels {
                     error = match keeps_older {
                         true => Some(COVERS_KEPT.to_owned()),
                         false => task.discard(version).await?,
                     };
-                    keeps_older = error.is_some();
+                    keeps_older = error.is_some() && Some(version.position) > shared;
                 }
                 let object = version.object.as_ref();
                 changes.push(UnsentChange {
@@ -237,7 +256,10 @@ impl KeyTask<'_> {
                     received = None;
                 }
                 let labels = ReplicaLabels::of(&head.extensions).digest();
+                let has_new_acl =
+                    self.link.can(Capability::Mirror) && ReplicaAcl::is_unsent(&head.extensions);
                 match delivered.and_then(|it| it.labels).or(received) {
+                    _ if is_there && has_new_acl => Some(UnsentKind::Labels),
                     Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
                     None if is_there || self.is_skipped(&head) => None,
                     None => self

@@ -61,6 +61,7 @@ impl KeyWork {
         // Once such a marker is gone, nothing tells whether the destination is where it came from, or what it has expired.
         let may_return = link.is_exact()
             && link.bucket.has_replicas
+            && !link.is_pair()
             && matches!(event.source.cause, Cause::Lifecycle | Cause::Replication);
         if let Some(changed) = &mut self.changed {
             changed.insert(event.version);

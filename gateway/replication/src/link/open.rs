@@ -2,7 +2,7 @@
 
 use crate::link::line::promptly;
 use crate::link::remotes::Remote;
-use crate::protocol::capability::{Capability, LEVEL};
+use crate::protocol::capability::Capability;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use http::header::DATE;
 use ringfort_catalog::Bucket;
@@ -117,6 +117,11 @@ impl Link {
     pub(crate) fn incarnation(&self) -> Option<&str> {
         let headers = &self.versioning.headers;
         headers.get(INCARNATION_HEADER)?.to_str().ok()
+    }
+
+    /// Whether the destination is at the paired site.
+    pub(crate) fn is_pair(&self) -> bool {
+        self.destination.remote == SITE_REMOTE
     }
 
     /// Whether the destination keeps ids, dates and order.
@@ -259,7 +264,8 @@ impl Link {
         let header = header.and_then(|it| it.to_str().ok());
         let layout = self.objects.coordinator().layout();
         self.is_exact()
-            && layout.is_some_and(|it| it.level >= LEVEL)
+            && layout.is_some_and(|it| it.level >= capability.level())
+            && (capability != Capability::Mirror || self.is_pair())
             && header.is_some_and(|it| capability.is_in(it))
     }
 

@@ -7,9 +7,6 @@ use ringfort_catalog::Catalog;
 use ringfort_ring::level::Level;
 use ringfort_s3::error::{ErrorCode, S3Error};
 
-/// From this level on, no gateway of a cluster is too old for the requests that a capability stands for.
-pub(crate) const LEVEL: Level = Level(4);
-
 /// A group of requests. Its name is sent between clusters, and never changes its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capability {
@@ -19,16 +16,24 @@ pub enum Capability {
     Roles,
     /// The receiver takes a large body in pieces, and keeps them across a break.
     Pieces,
+    /// The paired site takes owners and ACLs, and describes its copies.
+    Mirror,
 }
 
 impl Capability {
-    const ALL: &[Self] = &[Self::Merge, Self::Roles, Self::Pieces];
+    const ALL: &[Self] = &[Self::Merge, Self::Roles, Self::Pieces, Self::Mirror];
+
+    /// From this level on, no gateway of a cluster is too old for its requests.
+    pub(crate) const fn level(self) -> Level {
+        Level(if matches!(self, Self::Mirror) { 5 } else { 4 })
+    }
 
     const fn name(self) -> &'static str {
         match self {
             Self::Merge => "merge",
             Self::Roles => "roles",
             Self::Pieces => "pieces",
+            Self::Mirror => "mirror",
         }
     }
 
@@ -41,7 +46,7 @@ impl Capability {
     /// Whether this cluster has it.
     #[must_use]
     pub fn is_offered(self, catalog: &Catalog) -> bool {
-        catalog.level().is_some_and(|level| level >= LEVEL)
+        catalog.level().is_some_and(|level| level >= self.level())
     }
 
     /// Refuses a request that needs it, unless this cluster has it. The sender may have asked a gateway that knew the level sooner.

@@ -9,15 +9,19 @@
 //! The signature covers the message through its BLAKE3 digest, and the message covers the bytes through their checksums. The
 //! response is postcard too. These layouts never change: a new message needs a `Capability`.
 //! With `Merge`, the message of an object or a marker is followed by a [`Merge`], which its length and digest include.
+//! With `Mirror`, a [`ReplicaAcl`] may follow that.
 
+use crate::protocol::capability::Capability;
 use ringfort_objects::history::{
-    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaLabels, ReplicaObject, SITES_MAX,
+    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaAcl, ReplicaLabels, ReplicaObject,
+    SITES_MAX,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_types::extensions::encode;
+use ringfort_types::id::ObjectKey;
 use serde::{Deserialize, Serialize};
 
 /// The most versions of a key that are listed.
@@ -49,6 +53,10 @@ pub(crate) enum Message {
     Origins(Vec<Ballot>),
     /// Names a version. Answered with whether it exists.
     MergeLabels(String, Box<LabelMerge>),
+    /// Names a version. Answered with `true`.
+    MergeAcl(String, Box<ReplicaAcl>),
+    /// The sender's incarnation, and versions of any keys. Answered with the `CopyFacts` of each, if it is an object.
+    Inspect(String, Vec<(ObjectKey, String)>),
 }
 
 /// Where a version goes.
@@ -93,10 +101,14 @@ impl From<&HistoryEntry> for VersionEntry {
 impl Message {
     pub(crate) const fn operation(&self) -> ReplicaOperation {
         match self {
-            Self::List(_) | Self::Survey(_) | Self::Origins(_) => ReplicaOperation::List,
+            Self::List(_) | Self::Survey(_) | Self::Origins(_) | Self::Inspect(..) => {
+                ReplicaOperation::List
+            }
             Self::Object(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
-            Self::Labels { .. } | Self::MergeLabels(..) => ReplicaOperation::Labels,
+            Self::Labels { .. } | Self::MergeLabels(..) | Self::MergeAcl(..) => {
+                ReplicaOperation::Labels
+            }
             Self::Remove(..) => ReplicaOperation::Remove,
             Self::Reinstate { .. } => ReplicaOperation::Reinstate,
         }
@@ -106,27 +118,31 @@ impl Message {
         let mut bytes = encode(self);
         if let Self::Object(place, _) | Self::Marker(place) = self {
             bytes.extend(place.merge.iter().flat_map(encode));
+            bytes.extend(place.merge.iter().flat_map(|it| &it.acl).flat_map(encode));
         }
         bytes
     }
 
-    /// Also returns whether it needs `Capability::Merge`.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<(Self, bool)> {
+    /// Also returns the capability that it needs.
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<(Self, Option<Capability>)> {
         let (mut message, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let merges = match &mut message {
+        let needed = match &mut message {
             Self::Object(place, _) | Self::Marker(place) if !rest.is_empty() => {
-                let merge = postcard::from_bytes::<Merge>(rest).ok();
-                place.merge = Some(Box::new(
-                    merge.filter(|it| it.origin.sites.len() <= SITES_MAX)?,
-                ));
-                true
+                let merge = postcard::take_from_bytes::<Merge>(rest).ok();
+                let (merge, rest) = merge.filter(|it| it.0.origin.sites.len() <= SITES_MAX)?;
+                let merge = place.merge.insert(Box::new(merge));
+                if rest.is_empty() {
+                    Some(Capability::Merge)
+                } else {
+                    merge.acl = Some(postcard::from_bytes(rest).ok()?);
+                    Some(Capability::Mirror)
+                }
             }
-            other => matches!(
-                other,
-                Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..)
-            ),
+            Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..) => Some(Capability::Merge),
+            Self::MergeAcl(..) | Self::Inspect(..) => Some(Capability::Mirror),
+            _ => None,
         };
-        Some((message, merges))
+        Some((message, needed))
     }
 }
 

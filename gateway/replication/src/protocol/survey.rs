@@ -1,6 +1,7 @@
 //! What a Ringfort that merges tells a sender about a key.
 
 use crate::protocol::message::VersionEntry;
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_types::merge::{Merges, SiteId};
 use serde::{Deserialize, Serialize};
 
@@ -22,5 +23,13 @@ pub(crate) struct KeySurvey {
     pub(crate) versions: Vec<VersionEntry>,
 }
 
+/// An object at the paired site.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CopyFacts {
+    /// Whether the site that asks has had it.
+    pub(crate) was_exchanged: bool,
+    pub(crate) encryption: Option<ManagedEncryption>,
+}
+
 #[cfg(test)]
-ringfort_pins::pin!("replication-survey", types: [KeySurvey]);
+ringfort_pins::pin!("replication-survey", types: [KeySurvey, CopyFacts]);

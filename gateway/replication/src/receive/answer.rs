@@ -4,7 +4,7 @@ use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry};
 use crate::protocol::piece::PieceMessage;
 use crate::receive::request::{MALFORMED, PartlyReadBody, read_encoded, read_message, refuse};
-use crate::receive::survey::{read_origins, survey_key};
+use crate::receive::survey::{inspect, read_origins, survey_key};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{BodySource, ObjectHandle, Objects};
@@ -36,10 +36,11 @@ pub async fn receive(
         return receive_piece(catalog, object, query, body).await;
     }
     let (encoded, rest) = read_encoded(query, body).await?;
-    let (message, merges) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
-    if merges {
-        Capability::Merge.require(catalog)?;
+    let (message, needed) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
+    if needed == Some(Capability::Mirror) && !object.actor.is_peer_site() {
+        return Err(refuse("Only the paired site may send this message."));
     }
+    needed.map_or(Ok(()), |it| it.require(catalog))?;
     if message.operation() != operation {
         return Err(refuse("The message is not that of the operation."));
     }
@@ -78,6 +79,13 @@ pub async fn receive(
         Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
         Message::Survey(limit) => encode(&survey_key((catalog, objects), &object, limit).await?),
         Message::Origins(positions) => encode(&read_origins(&object, positions).await?),
+        Message::Inspect(site, names) => {
+            encode(&inspect(objects, object.bucket, &site, &names).await?)
+        }
+        Message::MergeAcl(id, acl) => {
+            object.merge_acl(&VersionId::parse(&id)?, &acl).await?;
+            encode(&true)
+        }
         Message::MergeLabels(id, merge) => {
             encode(&object.merge_labels(&VersionId::parse(&id)?, &merge).await?)
         }

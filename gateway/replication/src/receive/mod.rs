@@ -2,4 +2,4 @@
 
 pub(crate) mod answer;
 pub(crate) mod request;
-mod survey;
+pub(crate) mod survey;

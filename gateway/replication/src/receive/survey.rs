@@ -1,14 +1,19 @@
 //! Reads what a sender asks about a key.
 
+use crate::failover::run_all;
+use crate::mirror::kept::was_exchanged;
 use crate::protocol::message::{VERSIONS_MAX, VersionEntry};
-use crate::protocol::survey::{KeySurvey, ORIGINS_MAX};
+use crate::protocol::survey::{CopyFacts, KeySurvey, ORIGINS_MAX};
 use crate::receive::request::refuse;
-use ringfort_catalog::Catalog;
+use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, Catalog};
 use ringfort_objects::history::{incarnation, site_id};
-use ringfort_objects::{ObjectHandle, Objects};
+use ringfort_objects::{ObjectHandle, Objects, System, object_encryption};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
 use ringfort_types::merge::Origin;
 use ringfort_wire::task::boxed;
 
@@ -49,4 +54,33 @@ pub(crate) async fn read_origins(
         origins.extend(origin.map(|it| (position, it)));
     }
     Ok(origins)
+}
+
+/// Describes versions to the site with this incarnation.
+#[boxed]
+pub(crate) async fn inspect(
+    objects: &Objects,
+    bucket: &Bucket,
+    site: &str,
+    names: &[(ObjectKey, String)],
+) -> Result<Vec<Option<CopyFacts>>, OperationError> {
+    let reads = names.iter().map(|(key, id)| {
+        async move {
+            let (object, id) = (objects.object(&System, bucket, key), VersionId::parse(id)?);
+            let Some(found) = object.find_if_present(&id, false).await? else {
+                return Ok::<_, OperationError>(None);
+            };
+            let read =
+                objects
+                    .coordinator()
+                    .read_version(bucket.reference, key, found.head.version);
+            Ok(read.await?.map(|state| CopyFacts {
+                was_exchanged: was_exchanged(&state, site),
+                encryption: object_encryption(&found.head),
+            }))
+        }
+        .boxed()
+    });
+    let reads = reads.collect();
+    run_all(reads).await.into_iter().collect()
 }

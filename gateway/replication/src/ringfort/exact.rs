@@ -149,6 +149,7 @@ impl KeyTask<'_> {
         let labels = replica.labels.digest();
         let site = place.merge.as_mut().and_then(|merge| {
             merge.stamps = replica.labels.stamps.clone();
+            merge.acl = self.acl_to_send(&version.head);
             link.incarnation().map(str::to_owned)
         });
         let message = Message::Object(place, replica);
@@ -158,6 +159,7 @@ impl KeyTask<'_> {
             (it.labels, it.version_id) = (Some(labels), site.clone())
         })
         .await?;
+        self.note_acl_sent(entry, &version.head).await?;
         self.sending = None;
         Ok(Some(appended))
     }

@@ -13,12 +13,12 @@ use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{
-    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaDelivery, ReplicaLabels,
+    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaAcl, ReplicaDelivery, ReplicaLabels,
     ReplicationState, SITES_MAX,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
-use ringfort_types::manifest::KeyState;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::merge::{Origin, SiteId};
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeSet, HashSet};
@@ -152,7 +152,12 @@ impl KeyTask<'_> {
 
     async fn held(&self, version: &HistoryEntry) -> Result<Held, ReplicationError> {
         let state = self.version_state(version.position).await?;
-        let origin = state.origin();
+        let mut origin = state.origin();
+        if let Some(origin) = origin.as_mut().filter(|it| self.goes_back(version, it)) {
+            origin
+                .sites
+                .retain(|it| Some(*it) != self.link.site_there());
+        }
         // An imported version has another store's id too, but counts as written here.
         let is_replica = match &state.head {
             Some(head) => ReplicationState::of(&head.extensions).received.is_some(),
@@ -163,6 +168,15 @@ impl KeyTask<'_> {
             origin,
             state,
         })
+    }
+
+    /// Whether the paired site is owed a marker by which the rules here have expired one of its own objects.
+    /// One that an earlier release kept back in this term stays, or an upgrade would begin to delete copies.
+    fn goes_back(&self, version: &HistoryEntry, origin: &Origin) -> bool {
+        let since_ms = self.link.bucket.role.as_ref().map(|it| it.since_ms);
+        let is_new = self.work.first_new.is_some_and(|it| it <= version.position);
+        let is_expiry = origin.is_expiry && !version.has_original_id;
+        self.link.is_pair() && is_expiry && (is_new || Some(version.modified_ms) < since_ms)
     }
 
     /// The positions of those of these versions that the destination lacks on purpose: they came from there, or they are delete
@@ -198,15 +212,21 @@ impl KeyTask<'_> {
     }
 
     /// Whether all that has changed has just come from the destination. A contested version calls for a look at its order there.
+    /// After a switch, the copy to the paired site also passes over what that site has got, and so needs no request for most keys.
     async fn is_echo(&self, versions: &[HistoryEntry]) -> Result<bool, ReplicationError> {
-        if !self.link.bucket.has_replicas || self.work.changed.is_none() {
+        let is_way_back =
+            self.link.is_pair() && self.work.reason == SyncReason::Copy && !self.refills();
+        if !self.link.bucket.has_replicas || (self.work.changed.is_none() && !is_way_back) {
             return Ok(false);
         }
         for version in versions.iter().filter(|it| self.has_changed(it.position)) {
             let held = self.held(version).await?;
             let is_contested = held.origin.as_ref().is_some_and(|it| it.is_contested);
+            let head = held.state.head.as_deref();
+            let has_arrived = is_way_back && head.and_then(|it| self.labels_there(it)).is_some();
             if is_contested
-                || !held.came_through(self.link.site_there())
+                || !(held.came_through(self.link.site_there()) || has_arrived)
+                || head.and_then(|it| self.owed_acl(it)).is_some()
                 || self.has_unsent_labels(&held)
             {
                 return Ok(false);
@@ -253,12 +273,17 @@ impl KeyTask<'_> {
         held: &Held,
     ) -> Result<bool, ReplicationError> {
         let (there, head) = (&exchange.there, held.state.head.as_deref());
+        let is_repair = self.link.is_pair() && self.refills();
         let is_gone = version.object.is_some() && head.is_none();
         if is_gone
             || self.rule(version.position, head).is_none()
-            || held.came_through(Some(there.site))
+            || (held.came_through(Some(there.site)) && !is_repair)
         {
             return Ok(false);
+        }
+        // Whatever has kept it back, a switch needs the current version there.
+        if is_repair && index + 1 == exchange.source.len() {
+            return Ok(true);
         }
         if held.is_untraced && (self.work.reason != SyncReason::Copy || exchange.is_likely_origin) {
             return Ok(false);
@@ -368,6 +393,40 @@ impl KeyTask<'_> {
         held.replication().received.filter(|_| is_from_there)
     }
 
+    /// The digest of the labels that the destination has got. A paired site that was rolled back may have lost them.
+    fn labels_there(&self, head: &ObjectHead) -> Option<u64> {
+        let delivery = self.delivery(head)?;
+        let is_intact = delivery.version_id.as_deref() == self.link.incarnation();
+        delivery
+            .labels
+            .filter(|_| is_intact || !self.link.is_pair())
+    }
+
+    /// An object's ACL, if the destination takes ACLs.
+    pub(crate) fn acl_to_send(&self, head: &ObjectHead) -> Option<ReplicaAcl> {
+        ReplicaAcl::of(&head.extensions).filter(|_| self.link.can(Capability::Mirror))
+    }
+
+    /// The same, if the destination may have the object without it.
+    fn owed_acl(&self, head: &ObjectHead) -> Option<ReplicaAcl> {
+        let is_owed =
+            self.work.reason == SyncReason::Copy || ReplicaAcl::is_unsent(&head.extensions);
+        self.acl_to_send(head).filter(|_| is_owed)
+    }
+
+    pub(crate) async fn note_acl_sent(
+        &self,
+        version: &HistoryEntry,
+        head: &ObjectHead,
+    ) -> Result<(), ReplicationError> {
+        if let Some(acl) = self.acl_to_send(head)
+            && ReplicaAcl::is_unsent(&head.extensions)
+        {
+            self.object().merge_acl(&version.id, &acl).await?;
+        }
+        Ok(())
+    }
+
     fn is_returning(&self, held: &Held) -> bool {
         held.is_untraced || held.came_through(self.link.site_there())
     }
@@ -375,7 +434,7 @@ impl KeyTask<'_> {
     fn has_unsent_labels(&self, held: &Held) -> bool {
         held.state.head.as_deref().is_some_and(|head| {
             let digest = Some(ReplicaLabels::of(&head.extensions).digest());
-            let delivered = self.delivery(head).and_then(|it| it.labels);
+            let delivered = self.labels_there(head);
             ![delivered, self.labels_from_there(held)].contains(&digest)
                 && (!self.is_returning(held) || self.link.sends_modifications(self.key()))
         })
@@ -388,15 +447,18 @@ impl KeyTask<'_> {
         exchange: &Exchange,
     ) -> Result<(), ReplicationError> {
         let held = self.held(version).await?;
-        let Some(head) = held
-            .state
-            .head
-            .as_deref()
-            .filter(|_| self.has_unsent_labels(&held))
-        else {
+        let head = held.state.head.as_deref();
+        if let Some(head) = head
+            && let Some(acl) = self.owed_acl(head)
+        {
+            let message = Message::MergeAcl(id.to_owned(), Box::new(acl));
+            self.link.call::<bool>(self.key(), message, None).await?;
+            self.note_acl_sent(version, head).await?;
+        }
+        let Some(head) = head.filter(|_| self.has_unsent_labels(&held)) else {
             return Ok(());
         };
-        let delivered = self.delivery(head).and_then(|it| it.labels);
+        let delivered = self.labels_there(head);
         let (known, is_returning) = (
             delivered.or(self.labels_from_there(&held)),
             self.is_returning(&held),

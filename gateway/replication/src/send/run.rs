@@ -255,6 +255,11 @@ impl Replicator {
             }
         }
         let rules = rules_digest(bucket, &name.destination);
+        if progress.rules != Some(rules) {
+            let has_acls = run.link.can(Capability::Mirror);
+            self.update_mirror(name, |it| it.has_acls = has_acls)
+                .await?;
+        }
         progress.begin_pass(rules, run.link.incarnation(), now_ms);
         run.link.is_settling = progress.settling.is_some();
         if progress.is_copying() || progress.failing_keys > 0 {
@@ -267,6 +272,7 @@ impl Replicator {
         let had_pass = progress.pass.is_some();
         run.park_failed_transfers().await?;
         run.deliver(events, progress).await?;
+        self.note_erasures(&run.link, events, transfers).await?;
         let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
         if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
             if progress.is_retry_due(now_ms) {
@@ -318,8 +324,8 @@ impl LinkRun<'_> {
             let replicates_deletes =
                 link.replicates_deletes(key.as_str()) && event.source.cause != Cause::Lifecycle;
             let is_ignored = match event.kind {
-                EventKind::AclPut
-                | EventKind::Transition
+                EventKind::AclPut => !link.can(Capability::Mirror),
+                EventKind::Transition
                 | EventKind::RestorePost
                 | EventKind::RestoreCompleted { .. }
                 | EventKind::RestoreDelete => true,

@@ -257,6 +257,8 @@ impl Replicator {
                 let key = retry_queue.get(&hash).await?;
                 retry_queue.remove(&hash, key.as_ref()).await?;
             }
+            self.update_mirror(name, |it| *it = Default::default())
+                .await?;
             let check = name.check_register();
             let clear = |slot: &mut Option<CheckRecord>| *slot = None;
             self.catalog

@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The settings that were refused, each with the reason.
 type Refusals = Vec<(BucketSetting, SetupError)>;
 
-/// Gives an existing bucket these `settings` of `wanted`, where they differ. One that is absent is removed, except versioning and
+/// Gives a follower's bucket these `settings` of `wanted`, where they differ. One that is absent is removed, except versioning and
 /// object lock, which cannot be undone. Returns those that were refused; all others are set.
 ///
 /// # Errors
@@ -40,6 +40,12 @@ pub async fn match_bucket(
     let current = BucketSetup::of(&bucket, &catalog.bucket_tags(&bucket).await?);
     let mut differing = settings.to_vec();
     differing.retain(|setting| setting.differs(&current, wanted));
+    // Replicas are arriving, and must never take the leader's default retention for this site's own.
+    if differing.contains(&BucketSetting::ObjectLock)
+        && let Some(lock) = Settings::read((&bucket.owner, name), wanted).0.lock
+    {
+        catalog.copy_object_lock(&bucket, &lock).await?;
+    }
     let resolver = catalog.principal_resolver();
     change_bucket(catalog, replicator, &resolver, bucket, wanted, &differing).await
 }

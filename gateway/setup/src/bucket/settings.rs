@@ -74,6 +74,7 @@ impl Settings {
             // These tell what has happened to the bucket, or where it is.
             region: _,
             created_ms: _,
+            pairing: _,
             has_replicas: _,
             role: _,
             handed_over_ms: _,

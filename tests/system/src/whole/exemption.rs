@@ -81,19 +81,16 @@ exemptions! {
     TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 
     // Two sites
-    RollbackLosesWrites: SwitchInvisible, KnownFault, "a site that was rolled back gets neither its own later versions nor later labels again";
-    KeptCopyShows: SwitchInvisible, KnownFault, "a switch shows a version that was deleted for good only at the leader";
-    ReplicaLockedAgain: SwitchInvisible, KnownFault, "a replica without a running retention gets the bucket's default";
-    AclStaysBehind: SwitchInvisible, KnownFault, "an object's ACL does not reach the other site";
-    ExpiryStaysAtLeader: FollowerMirrors, KnownFault, "an object that expires after a switch stays at the site that wrote it";
     SnapshotBlocksDeletion: FollowerMirrors, KnownFault, "a follower's snapshot refuses the leader's deletion, and so blocks a switch";
     SnapshotBlocksDiscard: SwitchWorks, KnownFault, "a deposed site cannot discard a version that a snapshot holds";
     LockBlocksDeletion: FollowerMirrors, Design, "a deletion lifts no lock at the follower";
     OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
     RulesRunApart: SwitchInvisible, Design, "lifecycle rules and tiers have got further at one site";
-    ReplicaEncrypted: SwitchInvisible, Design, "a plain object is encrypted on arrival by the bucket's default";
-    RewriteStaysLocal: SwitchInvisible, Design, "`rewrite encrypt` leaves existing replicas as they are";
+    ReplicaEncrypted: SwitchInvisible, Design, "a follower has encrypted a copy more strongly, on arrival or by its own rewrite";
+    KeptCopyAtOldLevel: SwitchInvisible, Design, "below level 5, a switch takes an erased object that the follower wrote for an unsent one";
+    AclAtOldLevel: SwitchInvisible, Design, "below level 5, an object's ACL does not reach the other site";
+    RewriteAtOldLevel: SwitchInvisible, Design, "below level 5, a switch does not compare the encryption of copies";
     RoundRepeated: SwitchWorks, Design, "a command may fail amid faults, if it works at rest";
     DatesAfterJump: SiteOrder, Design, "after a clock has jumped, dates do not order two sites' writes";
     PromotionAfterJump: SwitchComplete, Design, "after a clock has jumped, a promotion may name a wrong time";

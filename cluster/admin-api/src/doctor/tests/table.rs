@@ -143,6 +143,11 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         ReplicationPaused => link(it).state = LinkState::Paused,
         ReplicationKeysFailing => link(it).parked_keys = 1,
         ReplicationIncomplete => copy(it).faults.missing_keys = 1,
+        ReplicationKeysDiffer => {
+            let link = link(it);
+            link.remote = "peer-site".into();
+            link.evidence.as_mut().unwrap().extra_keys = 1;
+        }
         ReplicationGap => copy(it).gap_ms = Some(1),
         ReplicationDeletesWithheld => copy(it).withholds_deletes = true,
         ReplicationCheckOverdue => copy(it).unchecked_ms = LONG,

@@ -16,6 +16,7 @@ fn change() -> RoleChange {
     RoleChange {
         bucket: Some("bucket".to_owned()),
         all: false,
+        force: false,
         peer: Some("other".to_owned()),
     }
 }
@@ -66,7 +67,11 @@ impl Site {
     async fn unsent(&self, discard: bool) -> Vec<(String, UnsentKind)> {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
-            let request = UnsentRequest { after, discard };
+            let request = UnsentRequest {
+                after,
+                discard,
+                erased: false,
+            };
             let page = self.replicator().unsent_page("bucket", &request).await;
             let page = page.unwrap();
             found.extend(page.changes.into_iter().map(|it| (it.key, it.kind)));

@@ -8,6 +8,7 @@ mod failover;
 mod faults;
 mod lines;
 mod merge;
+mod mirror;
 mod plain;
 mod rules;
 mod site;

@@ -64,9 +64,26 @@ impl End {
         bucket: &str,
         discard: bool,
     ) -> Result<Vec<UnsentChange>, String> {
+        self.select_unsent(bucket, false, discard).await
+    }
+
+    /// The same, with or without `--erased`.
+    pub(super) async fn select_unsent(
+        &self,
+        bucket: &str,
+        erased: bool,
+        discard: bool,
+    ) -> Result<Vec<UnsentChange>, String> {
         let (mut changes, mut after) = (Vec::new(), None);
         loop {
-            let (bucket, body) = (bucket.to_owned(), UnsentRequest { after, discard });
+            let (bucket, body) = (
+                bucket.to_owned(),
+                UnsentRequest {
+                    after,
+                    discard,
+                    erased,
+                },
+            );
             let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
             changes.extend(page.changes);
             after = page.next;
@@ -128,6 +145,7 @@ impl Pair {
         RoleChange {
             bucket: (!is_site).then(|| BUCKET.to_owned()),
             all: is_site,
+            force: false,
             peer: (!is_site).then(|| self.remote().to_owned()),
         }
     }

@@ -1,13 +1,14 @@
 //! Two sites with writers at both, while the line fails, clocks differ, the second site is rebuilt, and an operator switches.
 //!
 //! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
-//! - `switches`: failovers; `revocations`: identities, if the whole site follows;
+//! - `switches`: failovers; `refusals`: their remedies; `revocations`: identities, if the whole site follows;
 //! - `mirror`: the main bucket, as clients see it before and after a switch.
 
 mod clients;
 mod ends;
 mod history;
 mod mirror;
+mod refusals;
 mod revocations;
 mod switches;
 

@@ -2,6 +2,7 @@
 
 use super::ends::End;
 use super::history::Ack;
+use super::refusals::follow_remedy;
 use super::{BUCKET, Pair};
 use crate::whole::exemption::Exemption;
 use crate::whole::part::Run;
@@ -41,7 +42,14 @@ impl Pair {
         Self::note(run, &format!("site {} hands over", old.id));
         self.refuses_since[new.side].set(None);
         self.unfinished.set(Some(Switch::Planned(old.side)));
-        repeat(async || old.hand_over(self.change()).await).await?;
+        repeat(async || {
+            let outcome = old.hand_over(self.change()).await;
+            if let Err(why) = &outcome {
+                follow_remedy((old, new), why).await?;
+            }
+            outcome
+        })
+        .await?;
         self.unfinished.set(None);
         self.refuses_since[old.side].set(Some(run.clients.stamp()));
         let lacking = self.lacking(old, new, |_, _| true).await?;

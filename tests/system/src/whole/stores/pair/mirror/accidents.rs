@@ -4,7 +4,7 @@ use super::super::Pair;
 use super::super::ends::HOSTS;
 use super::identities::{USER_ITEM, user};
 use super::remedies::{BY_LOCK, BY_SNAPSHOT};
-use super::view::{Aspect, Question, View};
+use super::view::{Aspect, Question};
 use super::{Mirror, whole_site};
 use crate::whole::exemption::Exemption;
 use crate::whole::objects::MAIN;
@@ -56,20 +56,12 @@ impl Mirror<'_> {
         self.act().await?;
         let erased = self.erased.clone();
         self.check_follower().await?;
-        let before = View::read(&self.ends[1], &[], &self.unread).await?;
         self.note("the second site is rolled back");
         self.pair.second.restore(image)?;
-        let after = View::read(&self.ends[1], &[], &self.unread).await?;
-        let undone = before.diff(&after).into_iter().map(|it| it.question);
-        let has_led = self.leader == 1;
-        self.causes.rolled_back.extend(undone.filter(|it| match it {
-            Question::Version(name, Aspect::Listed) => has_led && before.has(name),
-            _ => true,
-        }));
         self.causes.kept.extend(erased);
-        (self.lacks, self.may_retry, self.may_resync) = (lacks, true, true);
+        (self.lacks, self.may_retry) = (lacks, true);
 
-        if has_led {
+        if self.leader == 1 {
             self.promote().await?;
         }
         self.follower().admins.insist(|| DeleteSite {}).await?;
@@ -135,7 +127,7 @@ impl Mirror<'_> {
                 );
             }
             let staying: &[Aspect] = match change.kind {
-                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention],
+                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl],
                 _ if discards && change.error.is_none() => &[],
                 UnsentKind::Object | UnsentKind::DeleteMarker => &[Aspect::Listed],
             };

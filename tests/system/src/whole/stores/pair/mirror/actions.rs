@@ -1,7 +1,6 @@
 //! What clients and operators do between two switches. Each action is drawn by itself.
 
 use super::Mirror;
-use super::causes::FAR_YEAR;
 use super::provisions::Provision;
 use super::view::VersionName;
 use crate::whole::feature::Feature;
@@ -14,6 +13,7 @@ use ringfort_admin_api::snapshot::{
 use std::time::Duration;
 use tokio::time::sleep;
 
+const FAR_YEAR: &str = "2099";
 /// Keys that the main bucket's clients have used.
 const KEYS: [&str; 4] = ["keep/0", "cold/0", "brief/0", "brief/1"];
 
@@ -74,7 +74,7 @@ impl Mirror<'_> {
         self.leader == 0 || !self.lacks.contains(&provision)
     }
 
-    async fn put(&mut self, key: &str) -> Result<(), String> {
+    pub(super) async fn put(&mut self, key: &str) -> Result<(), String> {
         let has_tier = self.has(Feature::Tiers) && self.leader_has(Provision::Tier);
         let offered = [
             (true, ("cache-control", "max-age=60")),

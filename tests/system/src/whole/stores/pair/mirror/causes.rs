@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 
 /// Lifecycle rules remove versions only below these.
 const EXPIRING: [&str; 2] = [BRIEF, THINNED];
-/// Clients ask for retentions that end within seconds, or from this year on.
-pub(super) const FAR_YEAR: &str = "2099";
 
 /// What has happened that can make the sites differ.
 #[derive(Default)]
@@ -19,8 +17,8 @@ pub(super) struct Causes {
     pub(super) kept: BTreeSet<VersionName>,
     /// What a deposed site never sent, and still has. The next planned switch sends it.
     pub(super) unsent: BTreeSet<Question>,
-    /// The second site's own versions, and all labels, that a rollback has taken from it.
-    pub(super) rolled_back: BTreeSet<Question>,
+    /// Whether the first site is below feature level 5.
+    pub(super) is_at_old_level: bool,
 }
 
 impl Causes {
@@ -55,18 +53,12 @@ impl Causes {
         match aspect {
             Aspect::Listed => only.and_then(|_| self.explain_absence(name)),
             Aspect::Content => None,
-            Aspect::Retention if is_locked_on_arrival(name, answers, views) => {
-                Some(Exemption::ReplicaLockedAgain)
-            }
             Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
-            Aspect::Acl => mentions("AllUsers").then_some(Exemption::AclStaysBehind),
-            Aspect::Encryption if only.is_some_and(|it| it.replicas.contains(name)) => {
-                Some(Exemption::ReplicaEncrypted)
+            Aspect::Acl if self.is_at_old_level => {
+                mentions("AllUsers").then_some(Exemption::AclAtOldLevel)
             }
-            Aspect::Encryption => self
-                .features
-                .contains(&Feature::Rewrites)
-                .then_some(Exemption::RewriteStaysLocal),
+            Aspect::Acl => self.explain_unsent(question),
+            Aspect::Encryption => self.explain_encryption(name, answers, views),
             Aspect::Place => mentions(TIER).then_some(Exemption::RulesRunApart),
             // The header follows from the rules, and from whether the version is current.
             Aspect::Expiry => only
@@ -88,7 +80,14 @@ impl Causes {
             cause = match self.explain_absence(&name)? {
                 // A rule for older versions has removed it only if something else lies above it.
                 Exemption::RulesRunApart => cause,
-                Exemption::OlderCopyKept => Some(Exemption::KeptCopyShows),
+                Exemption::OlderCopyKept
+                    if self.is_at_old_level
+                        && views[1].has(&name)
+                        && !views[1].replicas.contains(&name) =>
+                {
+                    Some(Exemption::KeptCopyAtOldLevel)
+                }
+                Exemption::OlderCopyKept => cause,
                 other => Some(other),
             };
         }
@@ -103,34 +102,33 @@ impl Causes {
     }
 
     fn explain_unsent(&self, question: &Question) -> Option<Exemption> {
-        let unsent = self
-            .unsent
+        self.unsent
             .contains(question)
-            .then_some(Exemption::UnsentKept);
-        unsent.or(self
-            .rolled_back
-            .contains(question)
-            .then_some(Exemption::RollbackLosesWrites))
+            .then_some(Exemption::UnsentKept)
     }
-}
 
-/// Whether a replica has the longer retention, and its date is one that only a default of a day gives.
-fn is_locked_on_arrival(name: &VersionName, answers: &[String; 2], views: [&View; 2]) -> bool {
-    const DAY: std::ops::RangeTo<usize> = .."2027-01-01".len();
-    let dates = answers
-        .each_ref()
-        .map(|it| it.rsplit(' ').next().unwrap_or_default());
-    let longer = usize::from(dates[1] > dates[0]);
-    let written = views[longer].answer(&Question::Version(name.clone(), Aspect::Listed));
-    views[longer].replicas.contains(name)
-        && dates[longer].get(DAY) > written.get(DAY)
-        && dates[longer] < FAR_YEAR
+    fn explain_encryption(
+        &self,
+        name: &VersionName,
+        answers: &[String; 2],
+        views: [&View; 2],
+    ) -> Option<Exemption> {
+        let [before, after] = answers
+            .each_ref()
+            .map(|it| (!it.is_empty(), it.contains("aws:kms")));
+        let has_rewrites = self.features.contains(&Feature::Rewrites);
+        let is_replica = views[usize::from(after > before)].replicas.contains(name);
+        if (before != after && is_replica) || (after > before && has_rewrites) {
+            return Some(Exemption::ReplicaEncrypted);
+        }
+        (has_rewrites && self.is_at_old_level).then_some(Exemption::RewriteAtOldLevel)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Exemption::{KeptCopyShows, OlderCopyKept};
+    use Exemption::OlderCopyKept;
 
     #[test]
     fn a_kept_copy_explains_only_itself() {
@@ -149,10 +147,7 @@ mod tests {
         };
         assert!(explain(&["a", "b"]).is_empty());
         assert_eq!(explain(&["a", "kept", "b"]), [Some(OlderCopyKept)]);
-        assert_eq!(
-            explain(&["a", "b", "kept"]),
-            [Some(OlderCopyKept), Some(KeptCopyShows)]
-        );
+        assert_eq!(explain(&["a", "b", "kept"]), [Some(OlderCopyKept), None]);
         assert_eq!(explain(&["a", "kept"]), [None, Some(OlderCopyKept), None]);
         assert_eq!(explain(&["b", "a"]), [None, None]);
     }

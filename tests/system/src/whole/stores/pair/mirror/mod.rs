@@ -21,6 +21,7 @@ pub(super) use webhook::Webhook;
 
 use super::Pair;
 use super::ends::End;
+use super::refusals::{NAMES_KEYS, follow_remedy, rewrite};
 use crate::clients::cluster::AccessKey;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
@@ -34,6 +35,7 @@ use crate::whole::stores::contents::Contents;
 use causes::Causes;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::replication::{GetLinks, LinkAction};
+use ringfort_admin_api::rewrite::RewriteKind;
 use ringfort_admin_api::site::SITE_REMOTE;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,8 +72,6 @@ pub(super) struct Mirror<'a> {
     keys: Vec<AccessKey>,
     /// Whether a fault may have failed keys since the follower last caught up.
     may_retry: bool,
-    /// Whether the follower has lost versions since then.
-    may_resync: bool,
 }
 
 impl<'a> Mirror<'a> {
@@ -86,6 +86,7 @@ impl<'a> Mirror<'a> {
             lacks: BTreeSet::new(),
             causes: Causes {
                 features: run.settings.features.clone(),
+                is_at_old_level: run.settings.final_level().0 < 5,
                 ..Causes::default()
             },
             unread: BTreeSet::new(),
@@ -94,7 +95,6 @@ impl<'a> Mirror<'a> {
             writers: BTreeMap::new(),
             keys: Vec::new(),
             may_retry: true,
-            may_resync: false,
         })
     }
 
@@ -165,6 +165,9 @@ impl<'a> Mirror<'a> {
             let there = names(&self.follower().main().listing().await?);
             self.causes.kept.extend(there.difference(&here).cloned());
         }
+        if self.has(Feature::Rewrites) {
+            rewrite(self.leader(), MAIN, RewriteKind::Encrypt).await?;
+        }
         if self.random.chance(500) {
             self.act().await?;
             self.switch().await?;
@@ -206,19 +209,29 @@ impl<'a> Mirror<'a> {
         }) {
             self.check_follower().await?;
         }
-        let before = View::read(self.leader(), &self.keys, &self.unread).await?;
+        let mut before = View::read(self.leader(), &self.keys, &self.unread).await?;
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
             Err(why) if why.contains("differs at one site") => {
                 self.define_missing().await.and(Err(why))
             }
+            Err(why) if why.contains(NAMES_KEYS) => {
+                self.note(&why);
+                // The remedy must not cover up a deletion that was owed.
+                self.check_erased().await?;
+                for key in follow_remedy((self.leader(), self.follower()), &why).await? {
+                    self.put(&key).await?;
+                    before = View::read(self.leader(), &self.keys, &self.unread).await?;
+                }
+                Err(why)
+            }
             Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
         })
         .await?;
         self.check_erased().await?;
         self.change_leader();
-        (self.may_retry, self.may_resync) = (false, false);
+        self.may_retry = false;
         let after = View::read(self.leader(), &self.keys, &self.unread).await?;
         Promise::SwitchInvisible.checked();
         for difference in before.diff(&after) {
@@ -286,14 +299,12 @@ impl<'a> Mirror<'a> {
                 .map(|it| (key.clone(), it.id.clone()));
             if involved.all(|it| self.causes.explain_absence(&it) == Some(Exemption::RulesRunApart))
             {
-                let cause = (self.writer_of(&shown.id) != self.leader)
-                    .then_some(Exemption::ExpiryStaysAtLeader);
                 let why = format!(
                     "{key} {} has expired only at the leader, which has {:?}",
                     shown.id,
                     here.get(&key)
                 );
-                self.fail(Promise::FollowerMirrors, cause, why);
+                self.fail(Promise::FollowerMirrors, None, why);
             }
         }
         Ok(())

@@ -32,7 +32,7 @@ impl Mirror<'_> {
             waited
         })
         .await?;
-        (self.may_retry, self.may_resync) = (false, false);
+        self.may_retry = false;
         Ok(())
     }
 
@@ -93,8 +93,6 @@ impl Mirror<'_> {
             let admins = &self.leader().admins;
             if is_explained {
                 admins.accept_faults(&link).await?;
-            }
-            if is_explained || self.may_resync {
                 admins
                     .change_link_to(MAIN, SITE_REMOTE, LinkAction::Resync)
                     .await?;

@@ -1,0 +1,90 @@
+//! An object's owner and ACL, as they travel between paired sites. They go apart from its other labels, which carry its lock.
+
+use super::Stamp;
+use crate::ObjectHandle;
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::names::VersionId;
+use ringfort_types::access_list::{AccessList, access_list, set_access_list};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::Extensions;
+use ringfort_types::merge::SiteId;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+
+const STAMP: Extension<Stamp> = Extension::new(ExtensionTag::ACL_STAMP);
+const UNSENT: Extension<()> = Extension::new(ExtensionTag::ACL_UNSENT);
+
+#[cfg(test)]
+ringfort_pins::pin!("replication-acl", types: [ReplicaAcl], extensions: [STAMP, UNSENT]);
+
+/// An object's owner and ACL. Its layout is sent between clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaAcl {
+    /// `None`: it is private to the bucket's owner.
+    list: Option<AccessList>,
+    stamp: Stamp,
+}
+
+impl ReplicaAcl {
+    /// That of an object, unless none was ever set. A replica that came without its ACL must not wipe the original's.
+    #[must_use]
+    pub fn of(extensions: &Extensions) -> Option<Self> {
+        let acl = Self {
+            list: access_list(extensions).ok().flatten(),
+            stamp: extensions.get(STAMP).ok().flatten().unwrap_or_default(),
+        };
+        (acl != Self::default()).then_some(acl)
+    }
+
+    /// Whether a client here has set an object's ACL since the paired site last got it.
+    #[must_use]
+    pub fn is_unsent(extensions: &Extensions) -> bool {
+        extensions.bytes(ExtensionTag::ACL_UNSENT).is_some()
+    }
+
+    /// Only the leader sends, so it wins unless the object has seen this change and a later one. Returns whether it has won.
+    pub(super) fn apply(&self, extensions: &mut Extensions, bucket_owner: &str) -> bool {
+        let mut held = Self::of(extensions).unwrap_or_default();
+        if held == *self || held.stamp.follows(&self.stamp) {
+            return false;
+        }
+        let private = AccessList::private(bucket_owner);
+        set_access_list(
+            extensions,
+            self.list.as_ref().unwrap_or(&private),
+            bucket_owner,
+        );
+        held.stamp.join(&self.stamp, true);
+        extensions.set(STAMP, Some(&held.stamp));
+        true
+    }
+}
+
+/// Notes a client's change.
+pub(super) fn stamp(extensions: &mut Extensions, site: SiteId, now_ms: u64) {
+    let mut stamp = ReplicaAcl::of(extensions).unwrap_or_default().stamp;
+    stamp.advance(site, now_ms);
+    extensions.set(STAMP, Some(&stamp));
+    extensions.set(UNSENT, Some(&()));
+}
+
+impl ObjectHandle<'_> {
+    /// Merges an ACL that the paired site has into a version's, unless that is gone. Safe to repeat and to delay.
+    #[boxed]
+    pub async fn merge_acl(&self, id: &VersionId, acl: &ReplicaAcl) -> Result<(), OperationError> {
+        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
+            let labels = &mut head.extensions;
+            if acl.apply(labels, &self.bucket.owner) || ReplicaAcl::of(labels).as_ref() == Some(acl)
+            {
+                labels.set(UNSENT, None);
+            }
+            Ok(true)
+        });
+        match changed.await {
+            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Keeps a planned switch of a pair from changing what clients read (docs/internals/design/mirror.md).
+
+mod differences;
+pub(crate) mod kept;
+pub(crate) mod record;
+pub(crate) mod round;

@@ -1,0 +1,455 @@
+//! A planned switch of a pair changes nothing that clients read of objects, or it is refused.
+
+use super::*;
+use ringfort_admin_api::failover::{
+    HandoverOutcome, PostHandover, PostPromotion, PostUnsentPage, RoleChange, UnsentRequest,
+};
+use ringfort_admin_api::rewrite::{PostRewrite, RewriteKind, StartRewrite};
+use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
+use ringfort_ring::change::LayoutChange;
+use ringfort_ring::level::Level;
+use ringfort_types::form::ExtensionTag;
+
+const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+
+async fn pair(leader: &Site, follower: &Site) {
+    let request = InviteSite {
+        existing: Some(ExistingItems::Keep),
+    };
+    let invited = follower.gateway().sites().invite(&request).await.unwrap();
+    let request = AddSite {
+        invitation: Some(invited.invitation),
+        options: SiteOptions {
+            peer_url: "http://follower.test".to_owned(),
+            own_url: "http://leader.test".to_owned(),
+            ..SiteOptions::default()
+        },
+    };
+    leader.gateway().sites().add(&request).await.unwrap();
+    settle(leader).await;
+}
+
+async fn settle(leader: &Site) {
+    leader.gateway().sites().sync(false).await.unwrap();
+    leader.catch_up().await;
+}
+
+fn all(force: bool) -> RoleChange {
+    RoleChange {
+        all: true,
+        force,
+        ..RoleChange::default()
+    }
+}
+
+/// The error is the refusal.
+async fn switch(leader: &Site, force: bool) -> Result<(), String> {
+    let (admin, mut last) = (leader.cluster.admin(0), None);
+    for _ in 0..30 {
+        let handover = admin.call(PostHandover { body: all(force) }).await.unwrap();
+        if handover.is_refused || handover.outcome == HandoverOutcome::Done {
+            return handover.why.map_or(Ok(()), Err);
+        }
+        last = handover.why;
+        pass_seconds(1).await;
+    }
+    panic!("{last:?}");
+}
+
+async fn expect_refusal(leader: &Site, words: &[&str]) {
+    let why = switch(leader, false).await.unwrap_err();
+    assert!(words.iter().all(|it| why.contains(it)), "{why}");
+}
+
+async fn promote(follower: &Site) {
+    let request = PostPromotion { body: all(false) };
+    follower.cluster.admin(0).call(request).await.unwrap();
+}
+
+/// The keys of the unsent changes, or of the kept copies, which it discards.
+async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
+    let (mut keys, mut after) = (Vec::new(), None);
+    loop {
+        let (bucket, body) = (
+            "bucket".to_owned(),
+            UnsentRequest {
+                after,
+                discard: erased,
+                erased,
+            },
+        );
+        let page = follower
+            .cluster
+            .admin(0)
+            .call(PostUnsentPage { bucket, body })
+            .await;
+        let page = page.map_err(|it| it.to_string())?;
+        keys.extend(page.changes.into_iter().map(|it| it.key));
+        after = page.next;
+        if after.is_none() {
+            return Ok(keys);
+        }
+    }
+}
+
+async fn erase(site: &Site, key: &str, id: &str) {
+    site.send(&format!("DELETE /bucket/{key}?versionId={id}"), "")
+        .await;
+}
+
+async fn is_public(site: &Site, key: &str) -> bool {
+    site.read(&format!("{key}?acl")).await.contains("AllUsers")
+}
+
+async fn set_acl(site: &Site, key: &str, acl: &str) {
+    site.send_with(&format!("PUT /bucket/{key}?acl"), &[("x-amz-acl", acl)], "")
+        .await;
+}
+
+async fn set_default_retention(site: &Site, years: u32) {
+    let lock = format!(
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>{years}</Years></DefaultRetention></Rule></ObjectLockConfiguration>"
+    );
+    site.send("PUT /bucket?object-lock", &lock).await;
+}
+
+#[test]
+fn a_rolled_back_leader_gets_its_own_writes_back() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/tagged", "old").await;
+        pair(&here, &there).await;
+        let machines = || here.cluster.machines.iter();
+        let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+        here.send("PUT /bucket/new", "new").await;
+        settle(&here).await;
+        for (machine, image) in machines().zip(images) {
+            machine.lock().restore(image).unwrap();
+        }
+        here.restart_gateways().await;
+        pass_seconds(15).await;
+        assert!(
+            unsent(&there, true)
+                .await
+                .unwrap_err()
+                .contains("rolled back")
+        );
+
+        promote(&there).await;
+        here.gateway().sites().remove().await.unwrap();
+        pair(&there, &here).await;
+        assert_eq!(here.read("new").await, "new");
+    });
+}
+
+#[test]
+fn a_rolled_back_follower_gets_later_labels_again() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/tagged", "old").await;
+        pair(&here, &there).await;
+        let machines = || there.cluster.machines.iter();
+        let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+        here.send("PUT /bucket/tagged?tagging", TAGS).await;
+        here.send("PUT /bucket/new", "new").await;
+        settle(&here).await;
+        for (machine, image) in machines().zip(images) {
+            machine.lock().restore(image).unwrap();
+        }
+        there.restart_gateways().await;
+        pass_seconds(15).await;
+        there.gateway().sites().remove().await.unwrap();
+        pair(&here, &there).await;
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn kept_copies_block_a_switch_until_they_are_discarded() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        // The second time, the follower has written what is erased.
+        for has_switched in [false, true] {
+            let writer = if has_switched { &there } else { &here };
+            writer.send("PUT /bucket/undeleted", "good").await;
+            let marker = writer.send("DELETE /bucket/undeleted", "").await;
+            let object = writer.send("PUT /bucket/secret", "x").await;
+            match has_switched {
+                true => switch(&there, false).await.unwrap(),
+                false => here.catch_up().await,
+            }
+            erase(&here, "undeleted", &marker).await;
+            erase(&here, "secret", &object).await;
+            expect_refusal(&here, &["secret", "undeleted", "unsent bucket --erased"]).await;
+            assert_eq!(there.read("secret").await, "x");
+            assert_eq!(unsent(&there, true).await.unwrap(), ["secret", "undeleted"]);
+            switch(&here, false).await.unwrap();
+            assert_eq!(here.history().await, there.history().await);
+        }
+    });
+}
+
+#[test]
+fn a_version_that_the_follower_has_erased_returns_only_by_a_repair() {
+    let mut settings = Settings::calm();
+    settings.limits.coordinator.scan_page = 1;
+    on_sites_with(settings, false, async |here, there| {
+        for key in ["a", "b", "c"] {
+            here.send(&format!("PUT /bucket/{key}"), "on an earlier page")
+                .await;
+        }
+        let id = here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        erase(&here, "key", &id).await;
+        expect_refusal(&here, &["--force"]).await;
+        switch(&here, true).await.unwrap();
+        expect_refusal(&there, &["replication repair bucket"]).await;
+        assert_eq!(here.read("key").await, "NoSuchKey");
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "x");
+    });
+}
+
+#[test]
+fn an_erasure_after_the_comparison_blocks_the_switch() {
+    on_sites(false, async |here, there| {
+        let id = here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        pass_seconds(10).await;
+        // The check lists the follower first, and then the comparison does.
+        let (listed, mut listings) = (Arc::new(tokio::sync::Notify::new()), 0);
+        let signal = Arc::clone(&listed);
+        here.wire.misbehave(move |line| {
+            listings += u32::from(line.contains("versions"));
+            if listings == 2 {
+                signal.notify_one();
+            }
+            Fate::Answered
+        });
+        let erasing = async {
+            listed.notified().await;
+            erase(&here, "key", &id).await;
+        };
+        tokio::join!(erasing, expect_refusal(&here, &["--erased"]));
+        here.send("PUT /bucket/key", "again").await;
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn unsent_changes_are_no_kept_copies() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        for key in ["deleted", "opened"] {
+            here.send(&format!("PUT /bucket/{key}"), "x").await;
+        }
+        set_acl(&here, "deleted", "public-read").await;
+        pair(&here, &there).await;
+        here.wire.cut();
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("PUT /bucket/new", "unsent").await;
+        set_acl(&here, "opened", "public-read").await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        assert_eq!(
+            unsent(&here, false).await.unwrap(),
+            ["deleted", "new", "opened"]
+        );
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        assert!(unsent(&here, true).await.unwrap().is_empty());
+        settle(&there).await;
+        there
+            .replicator()
+            .check_copies("bucket", None)
+            .await
+            .unwrap();
+        assert_eq!(there.link().await.evidence.unwrap().extra_keys, 2);
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        assert_eq!(here.history().await, there.history().await);
+        assert!(is_public(&there, "opened").await);
+    });
+}
+
+#[test]
+fn the_followers_rules_spare_what_the_leader_has() {
+    const RULE: &str = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
+    on_sites(false, async |here, there| {
+        let mut ids = Vec::new();
+        for body in ["old", "good", "bad"] {
+            ids.push(here.send("PUT /bucket/key", body).await);
+        }
+        pair(&here, &there).await;
+        erase(&here, "key", &ids[0]).await;
+        erase(&here, "key", &ids[2]).await;
+        let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
+        there.wire.cut();
+        there.expire(RULE).await;
+        pass_seconds(25).await;
+        assert_eq!([read(0).await, read(1).await], ["old", "good"]);
+        there.wire.mend();
+        pass_seconds(20).await;
+        assert_eq!([read(0).await, read(1).await], ["NoSuchVersion", "good"]);
+    });
+}
+
+#[test]
+fn an_expiry_reaches_the_site_that_wrote_the_object() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        let requests = there.wire.requests.lock().clone();
+        assert!(
+            requests.iter().all(|it| !it.contains("/bucket/key")),
+            "{requests:?}"
+        );
+        there
+            .expire("<Expiration><Days>1</Days></Expiration>")
+            .await;
+        pass_seconds(16).await;
+        settle(&there).await;
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}
+
+#[test]
+fn replicas_get_neither_a_quotas_refusal_nor_the_leaders_default_retention() {
+    on_sites(false, async |here, there| {
+        for key in ["a", "b"] {
+            here.send(&format!("PUT /bucket/{key}"), "xx").await;
+        }
+        set_default_retention(&here, 7).await;
+        let (gateway, quota) = (
+            here.gateway(),
+            ringfort_catalog::Quota {
+                bytes: Some(1),
+                objects: None,
+            },
+        );
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        gateway
+            .catalog()
+            .set_bucket_quota(&bucket, quota)
+            .await
+            .unwrap();
+        pair(&here, &there).await;
+        assert_eq!(here.history().await, there.history().await);
+
+        // As an earlier release has left it.
+        let gateway = there.gateway();
+        let copy = async || gateway.catalog().require_bucket("bucket").await.unwrap();
+        let (bucket, tag) = (copy().await, ExtensionTag::optional(143));
+        gateway
+            .catalog()
+            .set_setting(&bucket, tag, None)
+            .await
+            .unwrap();
+        settle(&here).await;
+        assert!(copy().await.pairing.has_leader_lock);
+    });
+}
+
+#[test]
+fn a_followers_own_default_retention_locks_replicas() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        set_default_retention(&there, 1).await;
+        settle(&here).await;
+        here.send("PUT /bucket/key", "x").await;
+        here.catch_up().await;
+        assert_ne!(there.header("key", UNTIL).await, "");
+    });
+}
+
+#[test]
+fn acls_travel_in_order_and_only_to_the_paired_site() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        let public = [("x-amz-acl", "public-read")];
+        here.send_with("PUT /bucket/old", &public, "x").await;
+        here.replicate(rule()).await;
+        there.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        assert!(!is_public(&there, "old").await);
+        here.act(LinkAction::Remove).await;
+        pair(&here, &there).await;
+        here.send_with("PUT /bucket/new", &public, "x").await;
+        switch(&here, false).await.unwrap();
+        assert!(is_public(&there, "old").await && is_public(&there, "new").await);
+
+        settle(&there).await;
+        there.wire.once("=ReplicateLabels", Fate::Held);
+        for acl in ["public-read", "private"] {
+            set_acl(&there, "new", acl).await;
+            there.catch_up().await;
+        }
+        assert_eq!(there.wire.release().await, [200]);
+        assert!(!is_public(&here, "new").await);
+    });
+}
+
+#[test]
+fn a_rewrite_at_the_leader_blocks_a_switch_until_the_follower_has_had_one() {
+    on_sites(false, async |here, there| {
+        let encrypt = async |site: &Site| {
+            let (action, bucket) = (RewriteKind::Reencrypt, Some("bucket".to_owned()));
+            let body = StartRewrite { action, bucket };
+            site.cluster
+                .admin(0)
+                .call(PostRewrite { body })
+                .await
+                .unwrap();
+            pass_seconds(15).await;
+        };
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        encrypt(&here).await;
+        expect_refusal(&here, &["rewrite encrypt bucket"]).await;
+        encrypt(&there).await;
+        switch(&here, false).await.unwrap();
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn one_pass_sends_the_acls_once_the_level_is_raised() {
+    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        set_acl(&here, "key", "public-read").await;
+        settle(&here).await;
+        assert!(!is_public(&there, "key").await);
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(10).await;
+        switch(&here, false).await.unwrap();
+        assert!(is_public(&there, "key").await);
+    });
+}
+
+/// The link is down while the object expires, so no event names its marker, as after an upgrade.
+#[test]
+fn a_copy_sends_no_expiry_that_was_kept_back() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        there.wire.cut();
+        there.act(LinkAction::Remove).await;
+        there
+            .expire("<Expiration><Days>1</Days></Expiration>")
+            .await;
+        pass_seconds(16).await;
+        there.wire.mend();
+        settle(&there).await;
+        assert_eq!(here.read("key").await, "x");
+        expect_refusal(&there, &["replication repair bucket"]).await;
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}
