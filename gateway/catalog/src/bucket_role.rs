@@ -4,7 +4,7 @@
 use crate::bucket_register::raising;
 use crate::buckets::to_bucket;
 use crate::model::bucket::{BucketRole, RoleState, Term};
-use crate::paired_bucket::LEADER_LOCK;
+use crate::paired_bucket::{LEADER_LOCK, SITE_REMOTE};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -66,7 +66,7 @@ impl Bucket {
     #[must_use]
     pub fn follows_site(&self) -> bool {
         let peer = self.role.as_ref().and_then(|role| role.peer.as_ref());
-        self.is_demoted() && peer.is_some_and(|it| it.remote == "peer-site")
+        self.is_demoted() && peer.is_some_and(|it| it.remote == SITE_REMOTE)
     }
 
     fn is_switching(&self, now_ms: u64) -> bool {

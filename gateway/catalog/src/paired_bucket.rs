@@ -8,7 +8,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::BucketLock;
 use ringfort_wire::task::boxed;
 
-const SITE_REMOTE: &str = "peer-site";
+pub(crate) const SITE_REMOTE: &str = "peer-site";
 pub(crate) const INCARNATION: Extension<u64> = Extension::new(ExtensionTag::BUCKET_INCARNATION);
 /// The object lock that the leader has. It is a value and no flag, so that any release's change of the lock ends the match.
 pub(crate) const LEADER_LOCK: Extension<BucketLock> = Extension::new(ExtensionTag::optional(143));
