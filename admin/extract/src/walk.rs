@@ -15,6 +15,7 @@ use ringfort_kms::OfflineKeys;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_s3::names::VersionId;
+use ringfort_s3::versioning::id_text;
 use ringfort_types::extensions::encode;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use std::path::PathBuf;
@@ -38,6 +39,8 @@ struct Subject<'a> {
     key: &'a str,
     is_latest: bool,
     doubt: Option<&'static str>,
+    /// The position of a version that only snapshots show. Another version may have its id.
+    hidden_at: Option<Ballot>,
 }
 
 /// A line of the report, and its new file.
@@ -88,6 +91,7 @@ impl Walk<'_> {
             key,
             is_latest: true,
             doubt,
+            hidden_at: None,
         };
         let newest = own.and_then(|it| self.disks.newest(it));
         let is_lost = match own.zip(newest.as_ref()) {
@@ -129,8 +133,9 @@ impl Walk<'_> {
             let doubt = subject.doubt.or(self.doubt_of(&register)).or(undecided);
             let readable = newest.or_else(|| values.flatten().next());
             if let Some(value) = readable.and_then(|it| resolve(of_key, id, it)) {
-                self.version(Subject { doubt, ..subject }, &register, &value)
-                    .await?;
+                let mut subject = Subject { doubt, ..subject };
+                subject.hidden_at = of_key.filter(|it| it.hides(id)).map(|_| id);
+                self.version(subject, &register, &value).await?;
             }
         }
         Ok(())
@@ -186,8 +191,10 @@ impl Walk<'_> {
         let overwritten =
             overwritten.take_while(|_| !of_key.as_ref().is_some_and(KeyState::has_noted_versions));
         let versions = counted_rows(disks, subject, of_key.as_ref())?.filter_map(|row| {
-            let value =
-                row.map(|(id, register)| resolve(of_key.as_ref(), id, disks.newest(&register)?));
+            let value = row.map(|(id, register)| {
+                let is_shown = of_key.as_ref().is_none_or(|it| !it.hides(id));
+                resolve(of_key.as_ref(), id, disks.newest(&register)?).filter(|_| is_shown)
+            });
             value.transpose()
         });
         let untried = first.filter(|_| !was_tried).into_iter();
@@ -317,10 +324,11 @@ impl Subject<'_> {
     fn describe(self, state: &KeyState) -> Object {
         let head = state.head.as_deref();
         let made_ms = state.versions().newest.map(|it| it.made_ms);
+        let hidden = self.hidden_at.map(|it| format!("hidden-{}", id_text(it)));
         Object {
             bucket: self.bucket.label.clone(),
             key: self.key.to_owned(),
-            version_id: VersionId::of_state(state).map(|it| it.as_str().to_owned()),
+            version_id: hidden.or(VersionId::of_state(state).map(|it| it.as_str().to_owned())),
             is_latest: self.is_latest,
             status: Status::DeleteMarker,
             reason: self.doubt.map(str::to_owned),
@@ -351,7 +359,7 @@ fn counted_rows(
 ) -> Result<impl Iterator<Item = Result<(Ballot, Register)>>> {
     let counted = move |register: Register| {
         let id = register.row.key.split().1?;
-        let counts = of_key.map_or(id.time != Timestamp::MAX, |it| it.counts_row(id));
+        let counts = of_key.map_or(id.time != Timestamp::MAX, |it| it.keeps_row(id));
         counts.then_some((id, register))
     };
     let registers = disks
@@ -360,10 +368,10 @@ fn counted_rows(
     Ok(registers.filter_map(move |it| it.map(counted).transpose()))
 }
 
-/// An older version as clients see it. `None` for the tombstone of its row.
+/// An older or hidden version. `None` for the tombstone of its row.
 fn resolve(of_key: Option<&KeyState>, id: Ballot, row: Value) -> Option<Value> {
     let state = match of_key {
-        Some(of_key) => of_key.resolve_row(id, Some(row.state))?,
+        Some(of_key) => of_key.resolve_kept_row(id, Some(row.state))?,
         None => row.state.versions().newest.map(|_| row.state)?,
     };
     Some(Value {

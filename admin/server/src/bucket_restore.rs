@@ -3,6 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::import::free_bytes;
 use ringfort_admin_api::bucket_restore::{BucketRestorePage, PostBucketRewind};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
@@ -14,6 +15,7 @@ use std::time::Duration;
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 /// How long the first page looks for a version that is older than its bucket.
 const SEARCH_BUDGET: Duration = Duration::from_secs(60);
+const LITTLE_SPACE: &str = "the copies are larger than the free space, and may not fit: add disks, or restore a smaller prefix";
 const TOO_EARLY: &str =
     "no version is that old, so the restore would hide every object: choose a later time";
 
@@ -45,7 +47,14 @@ pub(crate) async fn page(
             caller.changed(&bucket.owner, "RestoreObjects", &what, &to);
         }
         match objects.rewind_page(&bucket, &request, PAGE_BUDGET).await {
-            Ok(page) => return Ok(page),
+            Ok(mut page) => {
+                if let Some(needed @ 1..) = page.total_bytes
+                    && free_bytes(&state).await.is_some_and(|it| it < needed)
+                {
+                    page.warning.get_or_insert_with(|| LITTLE_SPACE.to_owned());
+                }
+                return Ok(page);
+            }
             Err(OperationError::BucketChanged) => {}
             Err(error) => return Err(ApiError::unavailable(error.describe())),
         }

@@ -70,6 +70,8 @@ pub(crate) async fn start(
     if record.progress.end.is_none() {
         let from = format!("{}/{} at {}", source.name, request.prefix, snapshot.name);
         caller.changed(&source.owner, "CloneBucket", name.as_str(), &from);
+        let pinned = catalog.pin_snapshot(&source, snapshot.generation, name.as_str(), true);
+        pinned.await?;
     }
     Ok(describe(name.as_str(), record))
 }

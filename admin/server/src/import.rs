@@ -89,7 +89,7 @@ pub(crate) async fn report(
 }
 
 /// The room for STANDARD objects if the disks fill evenly; `None` unless every node answers.
-async fn free_bytes(state: &AdminState) -> Option<u64> {
+pub(crate) async fn free_bytes(state: &AdminState) -> Option<u64> {
     let (layout, status) = (state.coordinator.layout()?, status::gather(state).await);
     let disks = status
         .nodes

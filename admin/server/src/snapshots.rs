@@ -4,6 +4,7 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, bucket_lookup};
 use axum::http::StatusCode;
+use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::snapshot::{
     DeleteSnapshot, DeleteSnapshotHold, DeleteSnapshotSchedule, GetSnapshot, GetSnapshots,
     PostSnapshot, PutSnapshotExpiry, PutSnapshotSchedule, SnapshotEvidence, SnapshotInfo,
@@ -17,6 +18,7 @@ use tokio::time::timeout;
 
 /// How long the health report waits for the buckets.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(10);
+const SITE_SCHEDULE: &str = "the bucket has the schedule of its site, which an operator changes with `ringfort site schedule`";
 
 pub(crate) async fn list(
     state: AdminState,
@@ -41,6 +43,11 @@ pub(crate) async fn create(
     PostSnapshot { name, body }: PostSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
     let bucket = bucket_lookup::find(&state, &name).await?;
+    // A key of the leader could fill the places that the site's schedule needs.
+    if runs_site_schedule(&state, &bucket).await? {
+        caller.require(Right::CreateSnapshots)?;
+    }
+    let complete_ms = state.replicator.complete_before_ms(&bucket).await;
     let dated = || bucket.dated_snapshot_name("", state.now_ms());
     let chosen = body.name.unwrap_or_else(dated);
     let snapshot = state
@@ -48,7 +55,11 @@ pub(crate) async fn create(
         .create_snapshot(&bucket, &chosen, false)
         .await?;
     caller.changed(&bucket.owner, "CreateSnapshot", &name, &chosen);
-    Ok(to_info(&bucket, &snapshot))
+    let noted = (state.catalog).note_complete(&bucket, snapshot.generation, complete_ms);
+    noted.await?;
+    let mut info = to_info(&bucket, &snapshot);
+    info.complete_before_ms = complete_ms;
+    Ok(info)
 }
 
 pub(crate) async fn delete(
@@ -58,6 +69,9 @@ pub(crate) async fn delete(
 ) -> Result<SnapshotList, ApiError> {
     let bucket = bucket_lookup::find(&state, &name).await?;
     let generation = find(&bucket, &snapshot)?.generation;
+    if bucket.snapshots.notes.of_site.contains(&generation) {
+        caller.require(Right::ManageSnapshots)?;
+    }
     // Logged first: a deletion that reports a failure may still take effect.
     caller.changed(&bucket.owner, "DeleteSnapshot", &name, &snapshot);
     state.catalog.delete_snapshot(&bucket, generation).await?;
@@ -71,6 +85,9 @@ pub(crate) async fn set_schedule(
 ) -> Result<SnapshotList, ApiError> {
     body.check().map_err(ApiError::invalid)?;
     let bucket = bucket_lookup::find(&state, &name).await?;
+    if runs_site_schedule(&state, &bucket).await? {
+        return Err(ApiError::invalid(SITE_SCHEDULE));
+    }
     let SnapshotSchedule {
         every_seconds,
         keep,
@@ -94,6 +111,9 @@ pub(crate) async fn end_schedule(
     DeleteSnapshotSchedule { name }: DeleteSnapshotSchedule,
 ) -> Result<SnapshotList, ApiError> {
     let bucket = bucket_lookup::find(&state, &name).await?;
+    if runs_site_schedule(&state, &bucket).await? {
+        return Err(ApiError::invalid(SITE_SCHEDULE));
+    }
     state.catalog.set_snapshot_schedule(&bucket, None).await?;
     caller.changed(&bucket.owner, "DeleteSnapshotSchedule", &name, "");
     current_list(&state, &name).await
@@ -125,6 +145,9 @@ pub(crate) async fn release_hold(
     DeleteSnapshotHold { name }: DeleteSnapshotHold,
 ) -> Result<SnapshotList, ApiError> {
     let bucket = bucket_lookup::find(&state, &name).await?;
+    if !bucket.snapshots.notes.of_site.is_empty() {
+        caller.require(Right::ManageSnapshots)?;
+    }
     if state.catalog.release_recovery_hold(&bucket).await? {
         caller.changed(&bucket.owner, "ReleaseRecoveryHold", &name, "");
     }
@@ -155,13 +178,17 @@ pub(crate) fn find<'a>(bucket: &'a Bucket, name: &str) -> Result<&'a Snapshot, S
         .ok_or(SnapshotError::NoSuchSnapshot)
 }
 
+async fn runs_site_schedule(state: &AdminState, bucket: &Bucket) -> Result<bool, ApiError> {
+    Ok(bucket.follows_site() && state.catalog.pair_schedule().await?.is_some())
+}
+
 async fn current_list(state: &AdminState, name: &str) -> Result<SnapshotList, ApiError> {
     let bucket = bucket_lookup::find(state, name).await?;
     Ok(to_list(&state.catalog, &bucket))
 }
 
 fn to_list(catalog: &Catalog, bucket: &Bucket) -> SnapshotList {
-    let schedule = bucket.snapshot_schedule.map(|it| SnapshotSchedule {
+    let schedule = bucket.running_schedule().map(|it| SnapshotSchedule {
         every_seconds: it.every_seconds,
         keep: it.keep,
     });
@@ -178,13 +205,18 @@ fn to_list(catalog: &Catalog, bucket: &Bucket) -> SnapshotList {
         }),
         obstacle: catalog.snapshot_obstacle(bucket),
         expires_older_versions: rules.is_some_and(|it| it.expires_older_versions()),
-        // The hold restrains only lifecycle rules.
-        has_recovery_hold: bucket.snapshots.hold.is_some() && rules.is_some(),
+        // The hold restrains only lifecycle passes.
+        has_recovery_hold: bucket.snapshots.hold.is_some() && bucket.needs_lifecycle(),
     }
 }
 
 fn to_info(bucket: &Bucket, snapshot: &Snapshot) -> SnapshotInfo {
+    let noted = bucket.snapshots.notes.of_copy.get(&snapshot.generation);
+    let since_ms = bucket.role.as_ref().map_or(0, |it| it.since_ms);
     SnapshotInfo {
+        // Below feature level 5, nothing is noted.
+        is_of_copy: noted.is_some() || (bucket.is_copy() && since_ms <= snapshot.created_ms),
+        complete_before_ms: noted.copied().flatten(),
         name: snapshot.name.clone(),
         alias: bucket.alias_of(snapshot),
         created_ms: snapshot.created_ms,

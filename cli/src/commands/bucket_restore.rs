@@ -12,6 +12,7 @@ use ringfort_admin_api::bucket_restore::{
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_s3::time::{iso8601, parse_iso8601};
 use serde::Serialize;
+use std::time::UNIX_EPOCH;
 
 /// What to rewind.
 #[derive(Args)]
@@ -48,17 +49,24 @@ struct RewindSummary {
     /// Filled only for the JSON of a preview.
     changes: Vec<KeyChange>,
     undo_to: Option<String>,
+    warning: Option<String>,
     is_complete: bool,
 }
 
 /// Runs the command.
 pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
     let mut summary = RewindSummary::default();
+    let began = UNIX_EPOCH.elapsed().unwrap_or_default();
     let ended = rewind_pages(&args.admin.client()?, args, &mut summary).await;
     if let Err(error @ AdminError::Refused { status: ..500, .. }) = &ended
         && summary.undo_to.is_none()
     {
         return Err(Failure::failed(error));
+    }
+    if ended.is_err() && !args.preview {
+        let began = iso8601(u64::try_from(began.as_millis()).unwrap_or_default());
+        let time = summary.undo_to.get_or_insert(began);
+        anstream::eprintln!("more keys may have changed than are counted; --to {time} undoes all");
     }
     summary.is_complete = ended.is_ok() && summary.failures.is_empty();
     args.admin.print(&summary, |summary| {
@@ -125,6 +133,9 @@ fn print_page(page: &BucketRestorePage, args: &BucketRestoreArgs) {
             None => anstream::println!("delete   {key}"),
         }
     }
+    if let Some(warning) = &page.warning {
+        anstream::println!("warning: {}", printable(warning));
+    }
     for failure in &page.failures {
         anstream::println!(
             "cannot restore {}: {}",
@@ -142,6 +153,7 @@ impl RewindSummary {
             self.bytes += change.bytes;
             self.changes.extend(keeps_changes.then_some(change));
         }
+        self.warning = page.warning;
         self.unchanged += page.unchanged;
         self.gone += page.failures.iter().filter(|it| it.is_version_gone).count();
         self.failures.extend(page.failures);

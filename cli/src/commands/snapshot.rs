@@ -133,6 +133,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         return print_json(&snapshot);
     }
     anstream::println!("{}", show::finality(&snapshot));
+    show::print_completeness(&snapshot);
     match args.expire_older_after {
         Some(days) => anstream::println!("{}", expiry_in_words(days)),
         // The caller may have the right to take snapshots, and none to see the rules.

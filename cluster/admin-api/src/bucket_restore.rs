@@ -45,10 +45,25 @@ pub struct BucketRestorePage {
     pub unchanged: u64,
     /// The keys that could not be rewound.
     pub failures: Vec<UnrestoredKey>,
+    /// On the last page of a preview: the size of all copies.
+    pub total_bytes: Option<u64>,
+    /// There too: why they may not fit.
+    pub warning: Option<String>,
     /// A rewind to this time undoes the changes.
     pub undo_ms: Option<u64>,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
+}
+
+impl BucketRestorePage {
+    /// Adds a key that could not be rewound.
+    pub fn fail(&mut self, key: String, reason: String, is_version_gone: bool) {
+        self.failures.push(UnrestoredKey {
+            key,
+            reason,
+            is_version_gone,
+        });
+    }
 }
 
 /// A version that a rewind adds.

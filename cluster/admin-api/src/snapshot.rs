@@ -96,6 +96,11 @@ pub struct SnapshotInfo {
     pub is_final: bool,
     /// Whether the schedule took it, and will delete it.
     pub is_scheduled: bool,
+    /// Whether the bucket was receiving replicas, which arrive in no order across keys.
+    #[serde(default)]
+    pub is_of_copy: bool,
+    /// If so: it lacks no write that the source had acknowledged before this time. `None` if no such time is known.
+    pub complete_before_ms: Option<u64>,
 }
 
 /// A snapshot to take.
@@ -220,6 +225,9 @@ pub struct DiffQuery {
 pub struct DiffPage {
     /// In the order of their keys.
     pub changes: Vec<KeyDifference>,
+    /// The keys whose version at `from_ms` is gone, or may be. `changes` judges them by the versions that are left.
+    #[serde(default)]
+    pub unknown: Vec<String>,
     /// How many objects are the same at both points.
     pub unchanged: u64,
     /// Where to continue; `None` after the last page.

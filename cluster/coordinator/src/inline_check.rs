@@ -25,7 +25,7 @@ impl Coordinator {
     ) -> Result<(), ReadError> {
         let mut row = row.clone();
         let mut read = self.read::<KeyState>(bucket, &row, false).await?;
-        if read.state.as_ref().is_some_and(|it| it.counts_row(id)) {
+        if read.state.as_ref().is_some_and(|it| it.keeps_row(id)) {
             row.key = row.key.row_of(id);
             read = self.read(bucket, &row, false).await?;
         }

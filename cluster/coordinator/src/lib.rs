@@ -83,7 +83,7 @@ pub use tiered::SuspectBody;
 pub use trace::Tracer;
 pub use types::*;
 pub use versions::{
-    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows,
+    Edited, IfHeld, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows,
     inserted_rows, is_untidy,
 };
 pub use window::WindowPermit;

@@ -256,6 +256,7 @@ impl Coordinator {
             overrides: VersionsSummary::from(&state).overrides,
             original_id: state.original_id().map(str::to_owned),
             stamp: state.stamp(),
+            hidden: state.hidden(),
             owner: state.head.map(|head| head.owner),
         }))
     }

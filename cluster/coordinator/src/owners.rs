@@ -113,13 +113,14 @@ impl Coordinator {
     ) -> Result<HashMap<BodyOwner, Owned>, ReadError> {
         let empty = KeyState::default();
         let state = state.unwrap_or(&empty);
-        let has_older = state.versions().newest.is_some() && state.has_noted_versions();
+        let has_older = state.versions().newest.is_some() && state.has_noted_versions()
+            || !state.hidden().is_empty();
         let (mut named, mut sought) = (HashMap::new(), HashSet::new());
         for owner in owners {
             let mut owned = self.named_by_value(state, owner).await?;
             if owned == Owned::Nothing && has_older {
                 let cached = self.inner.version_cache.get(owner);
-                if let Some(id) = cached.filter(|id| state.counts_row(*id)) {
+                if let Some(id) = cached.filter(|id| state.keeps_row(*id)) {
                     owned = self.named_by_row(bucket, key.row_of(id), owner).await?;
                 }
                 if owned == Owned::Nothing {

@@ -43,6 +43,7 @@ const BUCKET: BucketRef = BucketRef {
     shard_count: 1,
     partition: None,
     latest_snapshot: None,
+    sees_hidden: false,
 };
 
 struct Rig {

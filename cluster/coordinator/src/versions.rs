@@ -4,7 +4,7 @@ mod apply;
 mod edit;
 
 pub use apply::{Edited, REMOVALS_MAX};
-pub use edit::{Missing, VersionChange, VersionEdit};
+pub use edit::{IfHeld, Missing, VersionChange, VersionEdit};
 
 use super::{
     AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, ReadError, RowWrite,
@@ -163,14 +163,15 @@ impl Coordinator {
         let key = RowKey::object(bucket.id, key.clone());
         let read = self.read::<KeyState>(bucket, &key, false).await?;
         let state = read.state.unwrap_or_default();
-        if !state.counts_row(id) {
+        let is_seen = state.counts_row(id) || (bucket.sees_hidden && state.hides(id));
+        if !is_seen {
             let is_newest = state.versions().newest.is_some_and(|it| it.id == id);
             return Ok(is_newest.then_some(state));
         }
         let row = self
             .read::<KeyState>(bucket, &row_key(&key, id), false)
             .await?;
-        Ok(state.resolve_row(id, row.state))
+        Ok(state.resolve_kept_row(id, row.state))
     }
 
     /// Since when the versions before `version` have been noncurrent. That is when it was made, except for a null version, which

@@ -123,6 +123,10 @@ extension_tags! {
     BUCKET_SNAPSHOTS = 4 / 230;
     /// The generations under which a version was written and replaced.
     VERSION_STAMP = 4 / 231;
+    /// The versions that have left a key, and that only snapshots show.
+    HIDDEN_VERSIONS = 5 / 230;
+    /// What a bucket records about its snapshots besides their list.
+    SNAPSHOT_NOTES = 5 / 231;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;
     /// The default encryption of a bucket.

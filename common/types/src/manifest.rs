@@ -320,6 +320,7 @@ impl HasExtensions for KeyState {
         self.read_outbox()?;
         self.read_merges()?;
         self.read_stamp()?;
+        self.extensions.get(crate::stamp::HIDDEN)?;
         self.noted_versions().map(drop)
     }
 }

@@ -27,15 +27,23 @@ impl KeyState {
 
     /// Records the overrides that still apply. Call it after [`KeyState::set_versions`].
     pub fn set_overrides(&mut self, mut overrides: Overrides<ObjectHead>) {
-        overrides.prune(&self.versions());
+        overrides.prune(|id| self.versions().counts_row(id) || self.hides(id));
         let stored = Some(&overrides).filter(|overrides| !overrides.is_empty());
         self.extensions.set(OVERRIDES, stored);
     }
 
-    /// Whether the row of a version counts: it is older than the newest, was not removed, and is not still being inserted.
+    /// Whether the row of a version counts: it is older than the newest, was not removed or hidden, and is not still being inserted.
     #[must_use]
     pub fn counts_row(&self, id: Ballot) -> bool {
-        self.overrides().counts_row(&self.versions(), id) && self.merges().reserved != Some(id)
+        self.overrides().counts_row(&self.versions(), id)
+            && self.merges().reserved != Some(id)
+            && !self.hides(id)
+    }
+
+    /// Whether the row of a version must stay: it counts, or the version is hidden.
+    #[must_use]
+    pub fn keeps_row(&self, id: Ballot) -> bool {
+        self.counts_row(id) || self.hides(id)
     }
 
     /// The removed versions whose rows may still exist.
@@ -48,7 +56,13 @@ impl KeyState {
     /// An older version as clients see it, or `None` if it does not exist. `row` must have been read after this state.
     #[must_use]
     pub fn resolve_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
-        let mut row = row.filter(|row| row.versions().newest.is_some() && self.counts_row(id))?;
+        self.resolve_kept_row(id, row.filter(|_| !self.hides(id)))
+    }
+
+    /// The same for a version that may be hidden.
+    #[must_use]
+    pub fn resolve_kept_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
+        let mut row = row.filter(|row| row.versions().newest.is_some() && self.keeps_row(id))?;
         if let Some(head) = self.overrides().amendment(id) {
             // A rewrite may have replaced the row's inline body since this state was read. The row is then the newer of the two.
             let is_outdated =

@@ -1,15 +1,17 @@
-//! How a state stores the [`Stamp`] of the version that it holds.
+//! How a state stores the [`Stamp`] of the version that it holds, and the [`Hidden`] versions of its key.
 
 use crate::extensions::Extension;
 use crate::form::ExtensionTag;
 use crate::manifest::{DecodeError, KeyState};
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
-use ringfort_ring::register::stamp::Stamp;
+use ringfort_ring::register::stamp::{Hidden, Stamp};
 
 const STAMP: Extension<Stamp> = Extension::new(ExtensionTag::VERSION_STAMP);
+pub(crate) const HIDDEN: Extension<Hidden> = Extension::new(ExtensionTag::HIDDEN_VERSIONS);
 
 #[cfg(test)]
-ringfort_pins::pin!("register-stamp", extensions: [STAMP]);
+ringfort_pins::pin!("register-stamp", extensions: [STAMP, HIDDEN]);
 
 impl KeyState {
     /// The stamp of this state's version. Only in a version's row does `until` mean anything.
@@ -29,14 +31,38 @@ impl KeyState {
         self.extensions.set(STAMP, stored);
     }
 
-    /// Whether this value of a key has lost the newest version of `before`, although `snapshot` shows it.
+    /// The versions that only snapshots show.
+    #[must_use]
+    pub fn hidden(&self) -> Hidden {
+        let stored = self.extensions.get(HIDDEN);
+        stored.ok().flatten().unwrap_or_default()
+    }
+
+    /// Whether a version is among them.
+    #[must_use]
+    pub fn hides(&self, id: Ballot) -> bool {
+        self.hidden().stamp(id).is_some()
+    }
+
+    /// Records them. Call it before [`KeyState::set_overrides`].
+    pub fn set_hidden(&mut self, hidden: &Hidden) {
+        let stored = Some(hidden).filter(|it| !it.is_empty());
+        self.extensions.set(HIDDEN, stored);
+    }
+
+    /// Whether this value of a key has lost the newest or a hidden version of `before`, although `snapshot` shows it.
     #[must_use]
     pub fn drops_from(&self, snapshot: Generation, before: &Self) -> bool {
         let newest = before.versions().newest;
         let held = newest.filter(|_| before.stamp().precedes(snapshot));
-        held.is_some_and(|held| {
-            let is_newest = self.versions().newest.is_some_and(|it| it.id == held.id);
-            !is_newest && !self.counts_row(held.id)
-        })
+        let hidden = self.hidden().held_by(snapshot);
+        let is_dropped = held.is_some_and(|held| {
+            let (versions, id) = (self.versions(), Some(held.id));
+            let is_newest = versions.newest.map(|it| it.id) == id;
+            let was_alone = versions.newest.is_none() && versions.removed == id;
+            let is_needless = hidden >= id || (before.is_marked() && was_alone);
+            !is_newest && !self.counts_row(held.id) && !is_needless
+        });
+        is_dropped || hidden < before.hidden().held_by(snapshot)
     }
 }

@@ -104,7 +104,7 @@ impl KeyState {
     /// Whether there may be more to a key than one null version.
     #[must_use]
     pub fn has_noted_versions(&self) -> bool {
-        !matches!(self.noted_versions(), Ok(None))
+        !matches!(self.noted_versions(), Ok(None)) || !self.hidden().is_empty()
     }
 
     /// The recorded versions. They must decode: nothing may be built on a state whose versions are unknown.

@@ -44,6 +44,7 @@ pub(super) fn reference(record: &BucketRecord) -> BucketRef {
         shard_count: record.shard_count,
         partition: None,
         latest_snapshot: None,
+        sees_hidden: false,
     }
 }
 

@@ -137,6 +137,7 @@ impl Catalog {
             shard_count: SHARD_COUNT,
             partition: None,
             latest_snapshot: None,
+            sees_hidden: false,
         };
         FeedLog {
             registers: self.registers.in_bucket(bucket),

@@ -53,6 +53,7 @@ mod sharing;
 mod sign_outs;
 mod site_key;
 mod snapshot_finality;
+mod snapshot_notes;
 mod snapshot_schedule;
 mod snapshot_survey;
 mod snapshots;
@@ -98,7 +99,7 @@ pub use model::key::{
 };
 pub use model::limits::{Quota, RateLimit, SharedLimit};
 pub use model::snapshots::{
-    RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError,
+    RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, SnapshotNotes,
     SnapshotSchedule, Snapshots, check_snapshot_name,
 };
 pub use paired_bucket::BucketPairing;

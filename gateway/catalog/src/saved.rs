@@ -64,9 +64,9 @@ impl BackupEntry {
                 .with_role(None)
                 .with_new_feed();
             // Its snapshots would be empty, and their generations mean nothing under a new id.
-            record
-                .extensions
-                .set_bytes(ExtensionTag::BUCKET_SNAPSHOTS, None);
+            for tag in [ExtensionTag::BUCKET_SNAPSHOTS, ExtensionTag::SNAPSHOT_NOTES] {
+                record.extensions.set_bytes(tag, None);
+            }
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,

@@ -2,9 +2,12 @@
 //!
 //! The registers also tell gateways which buckets have a schedule, so that they need not read every bucket often.
 
+use crate::bucket_register::raising;
+use crate::buckets::to_bucket;
 use crate::model::snapshots::SnapshotSchedule;
 use crate::record::{BucketRecord, Record, RecordError, read_extension};
 use crate::registers::Register;
+use crate::snapshot_notes::PIN_MS;
 use crate::{Bucket, Catalog, CatalogError, SNAPSHOTS_MAX, Snapshot, SnapshotError};
 use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
@@ -57,16 +60,32 @@ impl BucketRecord {
 }
 
 impl Bucket {
-    /// The snapshots that its schedule has taken, oldest first.
-    pub fn scheduled_snapshots(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
-        self.snapshots.list.iter().filter(|it| it.is_scheduled)
+    /// The site's schedule, if it applies.
+    #[must_use]
+    pub fn site_schedule(&self) -> Option<SnapshotSchedule> {
+        (self.snapshots.notes.site_schedule).filter(|_| self.follows_site())
     }
 
-    /// The oldest of them, if there are more than the schedule keeps.
+    /// The schedule that runs. The bucket's own rests while the site's applies.
     #[must_use]
-    pub fn surplus_snapshot(&self) -> Option<&Snapshot> {
-        let keep = usize::from(self.snapshot_schedule?.keep);
-        self.scheduled_snapshots().rev().skip(keep).last()
+    pub fn running_schedule(&self) -> Option<SnapshotSchedule> {
+        self.site_schedule().or(self.snapshot_schedule)
+    }
+
+    /// The snapshots that this schedule has taken, oldest first.
+    pub fn scheduled_snapshots(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
+        let (of_site, runs) = (&self.snapshots.notes.of_site, self.site_schedule());
+        let scheduled = self.snapshots.list.iter().filter(|it| it.is_scheduled);
+        scheduled.filter(move |it| of_site.contains(&it.generation) == runs.is_some())
+    }
+
+    /// The oldest of them that the schedule does not keep, and that is not pinned.
+    fn surplus_snapshot(&self, now_ms: u64) -> Option<&Snapshot> {
+        let keep = usize::from(self.running_schedule()?.keep);
+        let mut pins = self.snapshots.notes.pins.clone();
+        pins.retain(|_, at_ms| at_ms.abs_diff(now_ms) < PIN_MS);
+        let surplus = self.scheduled_snapshots().rev().skip(keep);
+        (surplus.filter(|it| pins.keys().all(|pin| pin.0 != it.generation))).last()
     }
 
     /// A name that none of its snapshots has: the prefix, then the date and time in UTC.
@@ -122,10 +141,25 @@ impl Catalog {
         let encoded = schedule.as_ref().map(encode);
         self.set_setting(bucket, ExtensionTag::SNAPSHOT_SCHEDULE, encoded)
             .await?;
-        match schedule {
+        match schedule.or(bucket.site_schedule()) {
             Some(_) => self.add_schedule_job(&bucket.name).await,
             None => self.forget_schedule_job(&bucket.name).await,
         }
+    }
+
+    /// Deletes the schedule's oldest surplus snapshot, if there is one. The same write checks the schedule and the pins.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn prune_snapshot(&self, bucket: &Bucket) -> Result<Option<Snapshot>, SnapshotError> {
+        let now_ms = self.coordinator.environment().now_ms();
+        self.change_snapshots(bucket, raising, |record, snapshots| {
+            let current = to_bucket(&bucket.name, record)?;
+            let surplus = current.surplus_snapshot(now_ms).cloned();
+            Ok(surplus.inspect(|it| snapshots.remove(it.generation)))
+        })
+        .await
     }
 
     /// Creates the register of a schedule's job, unless it exists.

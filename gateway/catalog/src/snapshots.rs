@@ -2,7 +2,7 @@
 
 use crate::bucket_register::{raising, register_name};
 use crate::model::snapshots::{
-    RecoveryHold, Snapshot, SnapshotError, Snapshots, check_snapshot_name,
+    RecoveryHold, Snapshot, SnapshotError, SnapshotNotes, Snapshots, check_snapshot_name,
 };
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
@@ -18,9 +18,10 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 const SNAPSHOTS: Extension<Snapshots> = Extension::new(ExtensionTag::BUCKET_SNAPSHOTS);
+const NOTES: Extension<SnapshotNotes> = Extension::new(ExtensionTag::SNAPSHOT_NOTES);
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-snapshots", extensions: [SNAPSHOTS]);
+ringfort_pins::pin!("catalog-snapshots", extensions: [SNAPSHOTS, NOTES]);
 
 const KEEPS_VERSIONING: &str = "The bucket has snapshots, so its versioning must stay enabled. \
     `ringfort snapshot list` shows them.";
@@ -35,6 +36,26 @@ impl Bucket {
             as_of: Some(snapshot.generation),
             ..self.clone()
         }
+    }
+
+    /// The bucket with the versions that only its snapshots show.
+    #[must_use]
+    pub fn with_hidden(&self) -> Self {
+        let mut bucket = self.clone();
+        bucket.reference.sees_hidden = true;
+        bucket
+    }
+
+    /// Whether lifecycle passes may find work in it.
+    #[must_use]
+    pub fn needs_lifecycle(&self) -> bool {
+        self.lifecycle.is_some() || self.snapshots.notes.has_hidden
+    }
+
+    /// Whether replicas arrive in it.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.is_demoted() || (self.role.is_none() && self.has_replicas)
     }
 
     /// Whether this later value of a bucket differs only in which snapshots it has.
@@ -71,11 +92,17 @@ impl Bucket {
 
 impl BucketRecord {
     pub(super) fn snapshots(&self) -> Result<Snapshots, RecordError> {
-        read_extension(&self.extensions, SNAPSHOTS, "its snapshots").map(Option::unwrap_or_default)
+        let what = "its snapshots";
+        Ok(Snapshots {
+            notes: read_extension(&self.extensions, NOTES, what)?.unwrap_or_default(),
+            ..read_extension(&self.extensions, SNAPSHOTS, what)?.unwrap_or_default()
+        })
     }
 
     fn with_snapshots(mut self, snapshots: &Snapshots) -> Self {
-        let stored = Some(snapshots).filter(|it| **it != Snapshots::default());
+        let stored = Some(snapshots).filter(|it| !it.list.is_empty() || it.hold.is_some());
+        let notes = Some(&snapshots.notes).filter(|it| **it != SnapshotNotes::default());
+        self.extensions.set(NOTES, notes);
         self.extensions.set(SNAPSHOTS, stored);
         self
     }
@@ -137,7 +164,14 @@ impl Catalog {
                 is_scheduled,
                 is_final: false,
             };
-            snapshots.add(snapshot.clone()).map(|()| snapshot)
+            snapshots.add(snapshot.clone())?;
+            if is_scheduled && bucket.site_schedule().is_some() {
+                snapshots.notes.of_site.insert(record.generation);
+            }
+            if bucket.is_copy() && self.supports(ExtensionTag::SNAPSHOT_NOTES) {
+                snapshots.notes.of_copy.insert(record.generation, None);
+            }
+            Ok(snapshot)
         });
         // Even after an error, the snapshot may exist.
         let created = created.await;
@@ -159,7 +193,7 @@ impl Catalog {
             snapshots
                 .at(generation)
                 .ok_or(SnapshotError::NoSuchSnapshot)?;
-            snapshots.list.retain(|it| it.generation != generation);
+            snapshots.remove(generation);
             Ok(())
         })
         .await
@@ -237,13 +271,13 @@ mod tests {
     fn a_recovery_holds_only_what_a_lost_snapshot_could() {
         let (after, before) = (Generation(5), Generation(100));
         let snapshots = Snapshots {
-            list: Vec::new(),
             hold: Some(RecoveryHold { after, before }),
+            ..Snapshots::default()
         };
         let stamp = |generation, until| Stamp {
             generation: Generation(generation),
             until: Generation(until),
-            run_start: None,
+            ..Stamp::default()
         };
         for (stamp, is_held) in [
             (stamp(0, 6), true),

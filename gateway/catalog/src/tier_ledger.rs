@@ -16,6 +16,7 @@ const LEDGER: BucketRef = BucketRef {
     shard_count: 16,
     partition: None,
     latest_snapshot: None,
+    sees_hidden: false,
 };
 
 #[cfg(test)]

@@ -93,7 +93,11 @@ impl BucketPass for ExpiryPass<'_> {
 
     /// Removes what is due on one page.
     async fn visit(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
-        let page = self.survey.page(scan_cursor.clone()).await;
+        let mut page = self.survey.page(scan_cursor.clone()).await;
+        let is_last = page.as_ref().is_ok_and(|it| it.next.is_none());
+        if is_last && self.survey.bucket.snapshots.notes.has_hidden {
+            page = self.survey.hidden_page(scan_cursor.clone()).await;
+        }
         let page = page.map_err(OperationError::from)?;
         // An expiration deals with all versions of its key, but a transition only with one.
         let judged = if self.survey.lifecycle.has_transitions() {
@@ -177,13 +181,11 @@ impl SharedJob for Worker {
 
     async fn run(&self, name: &BucketName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let bucket = self.objects.catalog().bucket_fresh(name).await?;
-        let Some(bucket) = bucket.filter(|it| it.runs_lifecycle()) else {
+        let Some(bucket) = bucket.filter(|it| it.needs_lifecycle() && it.runs_lifecycle()) else {
             return Ok(Step::Done);
         };
-        let Some(lifecycle) = &bucket.lifecycle else {
-            return Ok(Step::Done);
-        };
-        let outcome = self.work(&bucket, lifecycle, holder).await;
+        let lifecycle = bucket.lifecycle.clone().unwrap_or_default();
+        let outcome = self.work(&bucket, &lifecycle, holder).await;
         if matches!(outcome, Err(Interrupted::Failed(_))) {
             metrics::lifecycle_failed();
         }
@@ -329,7 +331,7 @@ fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
     for (bucket, name) in found {
         match bucket {
             Ok(bucket) => buckets.extend(
-                bucket.filter(|bucket| bucket.lifecycle.is_some() && bucket.runs_lifecycle()),
+                bucket.filter(|bucket| bucket.needs_lifecycle() && bucket.runs_lifecycle()),
             ),
             Err(error) => {
                 are_all = false;
@@ -390,6 +392,11 @@ async fn apply(
     if what.contains(&ExpiryKind::Object) {
         removed += expiry.expire_object(key).await?;
     }
+    if what.contains(&ExpiryKind::Hidden) {
+        let sizes = expiry.object(key).free_hidden().await?;
+        removed.older_versions += sizes.len() as u64;
+        removed.bytes += sizes.iter().sum::<u64>();
+    }
     if what.contains(&ExpiryKind::Upload) {
         removed += expiry.abort_uploads(key).await?;
     }
@@ -418,6 +425,7 @@ mod tests {
                     shard_count: 1,
                     partition: None,
                     latest_snapshot: None,
+                    sees_hidden: false,
                 },
                 owner: String::new(),
                 region: String::new(),

@@ -2,33 +2,44 @@
 
 mod pace;
 
+use futures_util::future::BoxFuture;
 use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
-    Bucket, CachedPoll, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError,
+    Bucket, CachedPoll, Catalog, CatalogError, RoleState, ScheduleProgress, Snapshot,
+    SnapshotError, SnapshotSchedule,
 };
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
     schedule,
 };
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often a gateway searches the buckets for schedules that lack their job: a backup or a crash leaves those.
 const SEARCH_EVERY: Duration = Duration::from_mins(10);
-const NAME_PREFIX: &str = "auto-";
+
+/// Finds the time before which a bucket lacks no replica.
+pub type Completeness = Box<dyn Fn(Bucket) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
+
+/// The site's schedule, and the revisions of the buckets that are known to agree with it.
+type Spread = (Option<SnapshotSchedule>, BTreeSet<(BucketName, Ballot)>);
 
 /// Follows the schedules of all buckets. Never returns.
 #[boxed]
-pub async fn run_snapshot_schedules(catalog: Catalog) {
+pub async fn run_snapshot_schedules(catalog: Catalog, completeness: Completeness) {
     let environment = catalog.coordinator().environment().clone();
     let worker = Worker {
         catalog,
+        completeness,
+        spread: Mutex::default(),
+        spreading: CachedPoll::default(),
         listing: CachedPoll::default(),
         watches: Mutex::default(),
         resting_until: Mutex::default(),
@@ -39,6 +50,9 @@ pub async fn run_snapshot_schedules(catalog: Catalog) {
 
 struct Worker {
     catalog: Catalog,
+    completeness: Completeness,
+    spread: Mutex<Spread>,
+    spreading: CachedPoll<()>,
     listing: CachedPoll<Vec<BucketName>>,
     watches: Mutex<BTreeMap<BucketName, Watch>>,
     resting_until: Mutex<BTreeMap<BucketName, Instant>>,
@@ -69,8 +83,12 @@ impl SharedJob for Worker {
         if let Err(why) = self.add_missing_jobs().await {
             report::error(why);
         }
-        let query = self.catalog.schedule_jobs();
-        let mut names = self.listing.get(&self.catalog, query).await?;
+        let (spread, names) = tokio::join!(
+            (self.spreading).get(&self.catalog, self.spread_site_schedule()),
+            (self.listing).get(&self.catalog, self.catalog.schedule_jobs()),
+        );
+        spread.unwrap_or_else(report::error);
+        let mut names = names?;
         let is_listed = |name: &BucketName| names.binary_search(name).is_ok();
         self.watches.lock().retain(|name, _| is_listed(name));
         let (mut resting, now) = (self.resting_until.lock(), Instant::now());
@@ -87,11 +105,18 @@ impl SharedJob for Worker {
             return Ok(Step::Done);
         };
         let bucket = catalog.bucket_fresh(name).await?;
-        let Some((schedule, bucket)) = bucket.and_then(|it| Some((it.snapshot_schedule?, it)))
+        let Some((schedule, bucket)) = bucket.and_then(|it| Some((it.running_schedule()?, it)))
         else {
             catalog.forget_schedule_job(name).await?;
             return Ok(Step::Done);
         };
+        if bucket.site_schedule().is_some() {
+            let current = catalog.pair_schedule().await?;
+            if current != Some(schedule) {
+                catalog.apply_site_schedule(&bucket, current).await?;
+                return Ok(Step::Done);
+            }
+        }
         // A new generation would make the failover start again.
         if bucket.role_state() == Some(RoleState::HandingOver) {
             return Ok(Step::Done);
@@ -142,6 +167,33 @@ impl Worker {
         *watch
     }
 
+    /// Reads each bucket once per change. One that fails holds up no other.
+    #[boxed]
+    async fn spread_site_schedule(&self) -> Result<(), CatalogError> {
+        let (catalog, mut outcome) = (&self.catalog, Ok(()));
+        let wanted = catalog.pair_schedule().await?;
+        let (earlier, known) = self.spread.lock().clone();
+        if wanted.or(earlier).is_none() {
+            return outcome;
+        }
+        let mut agreeing = BTreeSet::new();
+        for revision in catalog.bucket_revisions().await? {
+            let applied = async {
+                if (wanted != earlier || !known.contains(&revision))
+                    && let Some(bucket) = catalog.bucket_fresh(&revision.0).await?
+                {
+                    catalog.apply_site_schedule(&bucket, wanted).await?;
+                }
+                Ok::<_, CatalogError>(())
+            };
+            let applied = applied.await;
+            agreeing.extend(applied.is_ok().then_some(revision));
+            outcome = outcome.and(applied);
+        }
+        *self.spread.lock() = (wanted, agreeing);
+        outcome
+    }
+
     #[boxed]
     async fn add_missing_jobs(&self) -> Result<(), SnapshotError> {
         if self.searched_at.lock().elapsed() < SEARCH_EVERY {
@@ -149,7 +201,7 @@ impl Worker {
         }
         *self.searched_at.lock() = Instant::now();
         for bucket in self.catalog.buckets_with_snapshots().await? {
-            if bucket.snapshot_schedule.is_some() {
+            if bucket.running_schedule().is_some() {
                 self.catalog.add_schedule_job(&bucket.name).await?;
             }
         }
@@ -163,38 +215,22 @@ impl Worker {
         prunes: bool,
         progress: &mut ScheduleProgress,
     ) -> Result<(), SnapshotError> {
-        let name = bucket.dated_snapshot_name(NAME_PREFIX, self.now_ms());
+        let prefix = bucket.site_schedule().map_or("auto-", |_| "site-");
+        let name = bucket.dated_snapshot_name(prefix, self.now_ms());
+        let complete_ms = (self.completeness)(bucket.clone()).await;
         let taken = self.catalog.create_snapshot(bucket, &name, true).await;
         if let Ok(snapshot) = &taken {
             audit(bucket, "CreateSnapshot", snapshot);
             *progress = after_taking(*progress, snapshot);
         }
         // Also after a failure, because the surplus may be what leaves no room.
-        if prunes {
-            self.prune(bucket).await?;
+        while prunes && let Some(oldest) = self.catalog.prune_snapshot(bucket).await? {
+            audit(bucket, "DeleteSnapshot", &oldest);
         }
-        taken?;
+        let noted = (self.catalog).note_complete(bucket, taken?.generation, complete_ms);
+        noted.await?;
         if prunes {
             progress.pruned_at_ms = progress.running_ms;
-        }
-        Ok(())
-    }
-
-    /// Reads the bucket before each deletion, so that a change of the schedule stops it.
-    async fn prune(&self, bucket: &Bucket) -> Result<(), SnapshotError> {
-        while let Some(current) = self.catalog.bucket_fresh(&bucket.name).await?
-            && current.reference.id == bucket.reference.id
-            && let Some(oldest) = current.surplus_snapshot()
-        {
-            match self
-                .catalog
-                .delete_snapshot(&current, oldest.generation)
-                .await
-            {
-                Ok(()) => audit(bucket, "DeleteSnapshot", oldest),
-                Err(SnapshotError::NoSuchSnapshot) => {}
-                Err(error) => return Err(error),
-            }
         }
         Ok(())
     }

@@ -30,6 +30,8 @@ pub enum ExpiryKind {
     DeleteMarker,
     Upload,
     Transition,
+    /// Needs no rule.
+    Hidden,
 }
 
 impl ExpiryKind {
@@ -37,7 +39,7 @@ impl ExpiryKind {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Object => "object",
-            Self::OlderVersion => "older-version",
+            Self::OlderVersion | Self::Hidden => "older-version",
             Self::DeleteMarker => "delete-marker",
             Self::Upload => "upload",
             Self::Transition => "transition",
@@ -176,6 +178,33 @@ impl ExpiryScan<'_> {
             found,
             next: Some(next.unwrap_or(behind_prefix)),
         })
+    }
+
+    /// The next hidden versions that nothing holds. It goes on from the cursor of the last [`Self::page`].
+    #[boxed]
+    pub(crate) async fn hidden_page(&self, mut cursor: ScanCursor) -> Result<Page, ReadError> {
+        let walk = VersionWalk::new(self.coordinator, self.bucket.reference.with_hidden(), PAGE);
+        let (mut listed, next) = walk
+            .versions(AfterVersion::Key(cursor.after.clone()))
+            .await?;
+        listed.retain(|it| it.stamp.is_hidden && !self.bucket.snapshots.prevent_expiry(it.stamp));
+        // A key names all its hidden versions, so the rest of the last one need not be listed.
+        let last = next.map(|(key, _)| key);
+        let keys = listed.into_iter().map(|it| it.key).chain(last.clone());
+        let found = keys.map(|key| ExpiryCandidate {
+            key,
+            what: ExpiryKind::Hidden,
+            bytes: 0,
+            at_ms: 0,
+            rule: String::new(),
+            transition: None,
+        });
+        let next = last.map(|key| {
+            cursor.after = After::Prefix(format!("{key}\0"));
+            cursor
+        });
+        let found = found.collect();
+        Ok(Page { found, next })
     }
 
     async fn list(
@@ -398,8 +427,8 @@ impl ExpiryScan<'_> {
                 self.lifecycle.lone_marker_expires(self.day, key, made_ms),
             ),
         };
-        // An object expires by getting a delete marker, which takes nothing from a snapshot.
-        let expiry = expiry.filter(|_| !candidate.is_held || what == ExpiryKind::Object);
+        // An object expires by getting a delete marker, which takes nothing from a snapshot. Nor does a lone marker.
+        let expiry = expiry.filter(|_| !candidate.is_held || what != ExpiryKind::OlderVersion);
         let mut found = self.transitions(candidate, subject, expiry);
         found.extend(self.candidate_if_due(&candidate.key, what, subject.size, expiry));
         found

@@ -161,8 +161,9 @@ impl ObjectHandle<'_> {
                     .map(|()| result)
                     .inspect_err(|_| version_edit.cancel()))
             };
-            let edited = self.coordinator().edit_versions(
-                self.bucket.reference,
+            let follower = SnapshotFollower::new(self.objects.catalog(), self.bucket);
+            let edited = self.coordinator().edit_following(
+                (self.bucket.reference, Some(&follower)),
                 &row,
                 operation.clone(),
                 recorded,

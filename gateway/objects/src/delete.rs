@@ -6,7 +6,7 @@ use crate::quota::UsageDelta;
 use crate::{KeyMutation, ObjectHandle, PendingChunks, SystemFor};
 use futures_util::future::try_join_all;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Edited, Missing, OperationContext, Proposed, VersionEdit};
+use ringfort_coordinator::{Edited, IfHeld, Missing, OperationContext, Proposed, VersionEdit};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -82,16 +82,10 @@ impl ObjectHandle<'_> {
             return self.delete_current(condition, invocation).await;
         };
         if self.bucket.versioning != Versioning::Unversioned {
-            let removals = [VersionRemoval {
-                version: version.clone(),
-                condition: condition.clone(),
-            }];
-            let removing =
-                self.commit_removals(&removals, condition, bypasses_governance, invocation);
-            return Ok(Box::pin(removing)
-                .await?
-                .pop()
-                .ok_or(ErrorCode::InternalError)??);
+            let rights = (bypasses_governance, IfHeld::Refuse);
+            return self
+                .remove_one(version, condition, rights, invocation)
+                .await;
         }
         if never_existed(version, condition, self.key)? {
             // No node has confirmed that the bucket is still unversioned.
@@ -115,8 +109,25 @@ impl ObjectHandle<'_> {
         removals: &[VersionRemoval],
         bypasses_governance: bool,
     ) -> Result<Vec<RemovalResult>, OperationError> {
-        self.commit_removals(removals, &WriteCondition::None, bypasses_governance, None)
+        let rights = (bypasses_governance, IfHeld::Refuse);
+        self.commit_removals(removals, &WriteCondition::None, rights, None)
             .await
+    }
+
+    #[boxed]
+    pub(crate) async fn remove_one(
+        &self,
+        version: &VersionId,
+        condition: &WriteCondition,
+        rights: (bool, IfHeld),
+        invocation: Option<InvocationDigest>,
+    ) -> Result<DeleteResult, OperationError> {
+        let removals = [VersionRemoval {
+            version: version.clone(),
+            condition: condition.clone(),
+        }];
+        let removing = self.commit_removals(&removals, condition, rights, invocation);
+        Ok(removing.await?.pop().ok_or(ErrorCode::InternalError)??)
     }
 
     async fn delete_current(
@@ -150,7 +161,7 @@ impl ObjectHandle<'_> {
         &self,
         removals: &[VersionRemoval],
         condition: &WriteCondition,
-        bypasses_governance: bool,
+        (bypasses_governance, if_held): (bool, IfHeld),
         invocation: Option<InvocationDigest>,
     ) -> Result<Vec<RemovalResult>, OperationError> {
         let lookups: Vec<_> = removals
@@ -169,7 +180,11 @@ impl ObjectHandle<'_> {
         };
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
-            remove_all(edit, self, &resolved[..count])
+            if if_held == IfHeld::Hide {
+                // So a key names about one hidden version for each snapshot, however rare lifecycle passes are.
+                self.free_some(edit)?;
+            }
+            remove_all(edit, self, &resolved[..count], if_held)
         });
         let results = match edited.await? {
             Edited::Done(results) => results,
@@ -210,6 +225,7 @@ fn remove_all(
     edit: &mut VersionEdit<'_>,
     object: &ObjectHandle<'_>,
     removals: &[ResolvedRemoval<'_>],
+    if_held: IfHeld,
 ) -> Result<Vec<RemovalResult>, Missing> {
     edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
     // Going down from the second newest keeps the key's predecessor exact. The newest goes last, so only one version is promoted.
@@ -219,7 +235,7 @@ fn remove_all(
     });
     let mut outcomes = Vec::new();
     for (index, removal) in ordered {
-        outcomes.push((index, remove(edit, object, removal)?));
+        outcomes.push((index, remove(edit, object, removal, if_held)?));
     }
     outcomes.sort_by_key(|(index, _)| *index);
     Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
@@ -229,6 +245,7 @@ fn remove(
     edit: &mut VersionEdit<'_>,
     object: &ObjectHandle<'_>,
     resolved: &ResolvedRemoval<'_>,
+    if_held: IfHeld,
 ) -> Result<RemovalResult, Missing> {
     let VersionRemoval { version, condition } = resolved.removal;
     let id = resolved.stored_id(edit);
@@ -242,7 +259,7 @@ fn remove(
     if let Err(error) = check_condition(condition, Some(&found), object.key) {
         return Ok(Err(error));
     }
-    let removed = DeleteResult {
+    let mut removed = DeleteResult {
         version: Some(version.clone()),
         is_marker: found.head.is_none(),
         head: found.head,
@@ -250,8 +267,18 @@ fn remove(
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());
     }
-    let outcome = edit.remove(id)?.map(|()| removed);
-    Ok(outcome.map_err(|held| object.bucket.refuse_held(held)))
+    let outcome = edit.remove_or(id, if_held)?;
+    // A hidden version frees no space.
+    removed.head.take_if(|_| edit.state().hides(id));
+    let outcome = outcome.map(|()| removed);
+    // The edit may have met a snapshot that its handle does not know.
+    let latest = || (object.objects.catalog).remembered_bucket(&object.bucket.name);
+    Ok(outcome.map_err(|held| {
+        latest()
+            .as_deref()
+            .unwrap_or(object.bucket)
+            .refuse_held(held)
+    }))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::{ATTEMPTS_MAX, ObjectHandle};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::RegisterState as _;
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -62,6 +63,24 @@ impl ObjectHandle<'_> {
         }
     }
 
+    /// The object at a position, even if it is hidden. `None` if it is gone or a delete marker.
+    #[boxed]
+    pub async fn find_at(
+        &self,
+        position: Ballot,
+        wants_body: bool,
+    ) -> Result<Option<ObjectVersion>, OperationError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let state = self.state().await?;
+            let may_move = holds(&state, position) && state.head.is_some();
+            let (_, found) = self.read_at(state, position, wants_body).await?;
+            if found.is_some() || !may_move {
+                return Ok(found);
+            }
+        }
+        Err(S3Error::kept_changing().into())
+    }
+
     /// The parts that a version was assembled from.
     pub async fn parts_of(
         &self,
@@ -84,34 +103,46 @@ impl ObjectHandle<'_> {
     ) -> Result<Option<ObjectVersion>, OperationError> {
         let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
         let absent = || self.missing(None, named);
-        let (mut row, mut inline) = (self.row(), Bytes::new());
-        let mut state = self.state().await?;
+        let state = self.state().await?;
         let shown = coordinator.version_as_of(bucket, (self.key, &state), snapshot);
         let id = shown.await?.ok_or_else(absent)?;
-        let holds_it = |state: &KeyState| state.versions().newest.is_some_and(|it| it.id == id);
-        if !holds_it(&state) {
+        let (is_there, found) = self.read_at(state, id, wants_body).await?;
+        let found = found.filter(|it| named.is_none_or(|named| *named == it.version));
+        Ok(is_there.then(|| found.ok_or_else(absent)).transpose()?)
+    }
+
+    /// Whether a version is still where the key's `state` has it, and its object.
+    async fn read_at(
+        &self,
+        mut state: KeyState,
+        id: Ballot,
+        wants_body: bool,
+    ) -> Result<(bool, Option<ObjectVersion>), OperationError> {
+        let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+        let (mut row, mut inline) = (self.row(), Bytes::new());
+        if !holds(&state, id) {
             row.key = self.key.row_of(id);
             let read = coordinator.read(bucket, &row, wants_body).await?;
-            state = state.resolve_row(id, read.state).unwrap_or_default();
+            state = state.resolve_kept_row(id, read.state).unwrap_or_default();
             inline = read.body;
         } else if wants_body && state.inline_len() > 0 {
             // Only now, so that a snapshot stays readable if the body of a later version is lost.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
             (state, inline) = (read.state.unwrap_or_default(), read.body);
         }
-        if !holds_it(&state) {
-            return Ok(None);
-        }
-        let version =
-            VersionId::of_state(&state).filter(|_| named.is_none_or(|it| it.names(&state)));
-        let (head, version) = state.head.zip(version).ok_or_else(absent)?;
-        Ok(Some(ObjectVersion {
-            head,
-            row,
-            inline,
-            cipher: BodyCipher::default(),
-            version,
-        }))
+        let is_there = holds(&state, id);
+        let version = VersionId::of_state(&state).filter(|_| is_there);
+        let found = state
+            .head
+            .zip(version)
+            .map(|(head, version)| ObjectVersion {
+                head,
+                row,
+                inline,
+                cipher: BodyCipher::default(),
+                version,
+            });
+        Ok((is_there, found))
     }
 
     ///  `None`: another null version has replaced the one being looked up.
@@ -174,4 +205,8 @@ impl ObjectHandle<'_> {
             None => Err(self.missing(Some(&state), named).into()),
         }
     }
+}
+
+fn holds(state: &KeyState, id: Ballot) -> bool {
+    state.versions().newest.is_some_and(|it| it.id == id)
 }

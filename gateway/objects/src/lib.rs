@@ -14,6 +14,7 @@ mod copy;
 pub mod damage;
 mod delete;
 mod encryption;
+mod erase;
 mod events;
 mod get;
 mod handle;

@@ -79,7 +79,7 @@ impl ResumableRead {
         };
         let coordinator = self.objects.coordinator();
         let state = coordinator
-            .read_version(bucket.reference, &self.key, self.version)
+            .read_version(bucket.reference.with_hidden(), &self.key, self.version)
             .await?;
         let Some(mut head) = state.and_then(|it| it.head) else {
             return Ok(false);

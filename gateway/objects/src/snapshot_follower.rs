@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::{BucketFollower, BucketRef};
+use ringfort_ring::id::Generation;
 use ringfort_s3::versioning::Versioning;
 use std::sync::Arc;
 
@@ -53,5 +54,10 @@ impl<'a> SnapshotFollower<'a> {
 impl BucketFollower for SnapshotFollower<'_> {
     fn follow(&self) -> BoxFuture<'_, Option<BucketRef>> {
         self.reload().boxed()
+    }
+
+    fn followed(&self) -> Option<(BucketRef, Vec<Generation>)> {
+        let latest = self.latest.lock().clone()?;
+        Some((latest.reference, latest.snapshots.generations().collect()))
     }
 }

@@ -145,6 +145,9 @@ impl Filler<'_> {
             progress.stop("its snapshot has been deleted".to_owned());
             return Ok(Step::Done);
         };
+        let (catalog, name) = (self.objects.catalog(), &self.job.bucket);
+        let pin = |is_pinned| catalog.pin_snapshot(&snapshot, record.generation, name, is_pinned);
+        pin(true).await?;
         let mut walk = VersionWalk::new(self.objects.coordinator(), snapshot.reference, usize::MAX);
         (walk.prefix, walk.as_of) = (record.prefix.as_str(), snapshot.as_of);
         let after = progress.after.clone().map(|key| (key, Ballot::ZERO));
@@ -173,6 +176,7 @@ impl Filler<'_> {
         };
         self.objects.catalog().open_clone(&clone, ended).await?;
         tracing::info!(bucket = %self.job.bucket, "finished a clone");
+        pin(false).await?;
         Ok(Step::Done)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
-use super::rewrite_version;
+use super::version::{rewrite_at, rewrite_version};
 use crate::record::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
@@ -14,6 +14,7 @@ use ringfort_jobs::{
 use ringfort_objects::swap::{RewriteOutcome, SWAP_COST_BYTES};
 use ringfort_objects::walk::{VersionWalk, WalkedVersion};
 use ringfort_objects::{BucketPass, Objects, System};
+use ringfort_s3::versioning::Versioning;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 
@@ -149,7 +150,7 @@ impl BucketRewrite<'_> {
         }
         // The last run may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
         let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
-        let walk = VersionWalk::new(coordinator, bucket.reference, limit);
+        let walk = VersionWalk::new(coordinator, bucket.reference.with_hidden(), limit);
         let (listed, next) = walk.objects(progress.after.clone()).await?;
         let batch = first_batch(&listed);
         if let Some(first) = batch.first()
@@ -199,12 +200,16 @@ impl BucketRewrite<'_> {
 
     async fn rewrite_listed(&self, bucket: &Bucket, listed: &WalkedVersion) -> VersionResult {
         let object = self.objects.object(&System, bucket, &listed.key);
-        match rewrite_version(object, &listed.id(), self.job.action).await {
+        let (id, action) = (listed.id(), self.job.action);
+        // Without versioning, a copy onto itself gives the same bytes another position.
+        let rewritten = match bucket.versioning == Versioning::Enabled || listed.stamp.is_hidden {
+            true => rewrite_at(object, &id, Some(listed.version.id), action).await,
+            false => rewrite_version(object, &id, action).await,
+        };
+        match rewritten {
             // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
             Err(error) if error.retry_scope() == RetryScope::Key => {
-                let coordinator = object.coordinator();
-                let read =
-                    coordinator.read_version(bucket.reference, &listed.key, listed.version.id);
+                let read = object.find_at(listed.version.id, false);
                 read.await?
                     .map_or(Ok(RewriteOutcome::Unchanged), |_| Err(error))
             }

@@ -16,6 +16,7 @@ pub(super) async fn read_heads(
     after: Option<Position>,
     limit: usize,
 ) -> Result<(Vec<ObjectHead>, Option<Position>), ReadError> {
+    let bucket = bucket.with_hidden();
     let walk = VersionWalk::new(coordinator, bucket, limit);
     let (listed, next) = walk.objects(after).await?;
     let reads: Vec<_> = listed

@@ -6,6 +6,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::WriteError;
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, ObjectVersion, object_encryption};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
@@ -20,11 +21,25 @@ pub async fn rewrite_version<'a>(
     id: &'a VersionId,
     action: RewriteAction,
 ) -> Result<RewriteOutcome, OperationError> {
+    rewrite_at(object, id, None, action).await
+}
+
+/// A `position` also finds a hidden version, which has given up its id.
+#[boxed]
+pub(crate) async fn rewrite_at<'a>(
+    object: ObjectHandle<'a>,
+    id: &'a VersionId,
+    position: Option<Ballot>,
+    action: RewriteAction,
+) -> Result<RewriteOutcome, OperationError> {
+    let find = |wants_body| async move {
+        match position {
+            Some(position) => object.find_at(position, wants_body).await,
+            None => object.find_if_present(id, wants_body).await,
+        }
+    };
     for _ in 0..ATTEMPTS_MAX {
-        let Some(version) = object
-            .find_if_present(id, action != RewriteAction::Rewrap)
-            .await?
-        else {
+        let Some(version) = find(action != RewriteAction::Rewrap).await? else {
             return Ok(RewriteOutcome::Unchanged);
         };
         let owner = version.head.owner;
@@ -32,11 +47,7 @@ pub async fn rewrite_version<'a>(
             Err(OperationError::Write(WriteError::Conflict)) => {}
             // A deletion or another rewrite takes the chunks with it.
             Err(error @ OperationError::Read(_)) => {
-                if object
-                    .find_if_present(id, false)
-                    .await?
-                    .is_some_and(|it| it.head.owner == owner)
-                {
+                if find(false).await?.is_some_and(|it| it.head.owner == owner) {
                     return Err(error);
                 }
             }

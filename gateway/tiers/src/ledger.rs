@@ -5,7 +5,7 @@
 use super::Tiers;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, LedgerRegister};
-use ringfort_objects::{ObjectHandle, System};
+use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
 use ringfort_s3::names::{BucketName, VersionId};
@@ -152,8 +152,7 @@ impl Tiers {
         if self.is_protected(bucket, entry).await? {
             return Ok(EntryVerdict::Busy);
         }
-        let has_body = |head: &ObjectHead| head.tiered().is_some_and(|it| it.name == entry.name);
-        if let Some(head) = self.head_of(bucket, entry).await?.filter(|it| has_body(it)) {
+        if let Some(head) = self.head_of(bucket, entry).await? {
             return Ok(EntryVerdict::Needed(head));
         }
         // A swap may have retired it since the first read.
@@ -180,24 +179,32 @@ impl Tiers {
         Ok(is_adopting || rewrites.protects(entry.name.owner()))
     }
 
+    /// The version that has the body.
     async fn head_of(
         &self,
         bucket: &Bucket,
         entry: &LedgerEntry,
     ) -> Result<Option<Box<ObjectHead>>, OperationError> {
-        let key = &entry.address.key;
-        match &entry.version {
-            NamedVersion::Stored(id) => {
-                let read = self.coordinator().read_version(bucket.reference, key, *id);
-                Ok(read.await?.and_then(|state| state.head))
-            }
+        let object = self.objects.object(&System, bucket, &entry.address.key);
+        let has_body = |head: &ObjectHead| head.tiered().is_some_and(|it| it.name == entry.name);
+        let with_body = |it: ObjectVersion| Some(it.head).filter(|it| has_body(it));
+        let positions = match &entry.version {
+            NamedVersion::Stored(id) => vec![*id],
             NamedVersion::Adopted { id, .. } => {
                 let id = VersionId::parse(id)?;
-                let object = self.objects.object(&System, bucket, key);
                 let found = object.find_if_present(&id, false).await?;
-                Ok(found.map(|version| version.head))
+                if let head @ Some(_) = found.and_then(with_body) {
+                    return Ok(head);
+                }
+                object.state().await?.hidden().ids().collect()
+            }
+        };
+        for position in positions {
+            if let head @ Some(_) = object.find_at(position, false).await?.and_then(with_body) {
+                return Ok(head);
             }
         }
+        Ok(None)
     }
 }
 

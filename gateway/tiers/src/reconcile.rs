@@ -9,16 +9,16 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, ClassChange, ReadError, WriteError};
 use ringfort_objects::ObjectVersion;
 use ringfort_objects::swap::{RewriteOutcome, StagedBody};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
-use ringfort_s3::names::VersionId;
 use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::tier::{TierRestore, TieredBody};
 
 impl TierHandle<'_> {
     /// Takes the next step for a version, if it needs one.
-    pub(super) async fn reconcile(&self, id: &VersionId) -> Result<(), OperationError> {
-        let Some(version) = self.object.find_if_present(id, true).await? else {
+    pub(super) async fn reconcile(&self, position: Ballot) -> Result<(), OperationError> {
+        let Some(version) = self.object.find_at(position, true).await? else {
             return Ok(());
         };
         let Some(body) = version.head.tiered() else {
@@ -187,7 +187,7 @@ impl TierHandle<'_> {
             .object
             .commit_edit(operation, &WriteCondition::None, |edit| {
                 edit.prefetch_to_amend(id)?;
-                let Some(mut head) = edit.version(id)?.and_then(|state| state.head) else {
+                let Some(mut head) = edit.kept_version(id)?.and_then(|state| state.head) else {
                     return Ok(());
                 };
                 let is_same = head.tier_restore() == Some(TierRestore::Ready { expires_ms });

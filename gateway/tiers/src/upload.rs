@@ -98,7 +98,7 @@ impl TierHandle<'_> {
 
     /// Seals the chunks of an earlier release, and returns the version as it is then.
     async fn seal_in_place(&self, version: ObjectVersion) -> Result<ObjectVersion, OperationError> {
-        let id = version.version.clone();
+        let position = version.head.version;
         let extensions = version.head.extensions.clone();
         let staged = self.object.stage_relocation(version).await?;
         let owner = staged.new.owner;
@@ -107,7 +107,7 @@ impl TierHandle<'_> {
         let is_same = |head: &ObjectHead| {
             head.owner == owner && extensions.iter().all(|it| head.extensions.contains(it))
         };
-        let sealed = self.object.find_if_present(&id, true).await?;
+        let sealed = self.object.find_at(position, true).await?;
         Ok(sealed
             .filter(|it| is_same(&it.head))
             .ok_or(WriteError::Conflict)?)

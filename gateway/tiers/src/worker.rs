@@ -14,7 +14,6 @@ use ringfort_jobs::{
 };
 use ringfort_objects::System;
 use ringfort_objects::swap::SWAP_COST_BYTES;
-use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -235,15 +234,7 @@ impl QueueJob {
             return Err(WriteError::Conflict.into());
         }
         match &task.work {
-            TaskKind::Reconcile => {
-                let read = tiers
-                    .coordinator()
-                    .read_version(bucket.reference, key, task.version);
-                match read.await?.as_ref().and_then(VersionId::of_state) {
-                    Some(id) => tiers.handle(object).reconcile(&id).await,
-                    None => Ok(()),
-                }
-            }
+            TaskKind::Reconcile => tiers.handle(object).reconcile(task.version).await,
             TaskKind::Transition(planned) => (self.transition)(tiers, &bucket, key, planned).await,
         }
     }

@@ -45,9 +45,9 @@ impl<T> Overrides<T> {
     }
 
     /// Drops the amendments of versions that were removed or have become the newest.
-    pub fn prune(&mut self, versions: &Versions) {
+    pub fn prune(&mut self, keeps_row: impl Fn(Ballot) -> bool) {
         self.0
-            .retain(|(id, entry)| matches!(entry, Override::Removed) || versions.counts_row(*id));
+            .retain(|(id, entry)| matches!(entry, Override::Removed) || keeps_row(*id));
     }
 
     /// Whether the row of a version counts: it is older than the newest, and was not removed.
@@ -132,7 +132,7 @@ mod tests {
         overrides.amend(at(1), "older");
         overrides.amend(at(2), "promoted");
         overrides.remove(at(3));
-        overrides.prune(&with_newest(2));
+        overrides.prune(|id| with_newest(2).counts_row(id));
         assert!(overrides.amended().eq([(at(1), &"older")]));
         assert!(overrides.removed().eq([at(3)]));
     }

@@ -4,6 +4,7 @@
 
 use crate::ballot::Ballot;
 use crate::id::Generation;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// The generations under which a version was written and replaced. Either is 0 if the bucket had no snapshots then: every later
@@ -16,6 +17,56 @@ pub struct Stamp {
     pub until: Generation,
     /// No version from this id up to this one was written under an earlier generation, so a reader can skip them all.
     pub run_start: Option<Ballot>,
+    /// Whether the version is [`Hidden`]. Only its key stores that.
+    #[serde(skip)]
+    pub is_hidden: bool,
+}
+
+/// The versions that have left a key, and whose rows stay for the snapshots that hold them. No later snapshot shows one.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Hidden(Vec<(Ballot, Generation, Generation)>);
+
+impl Hidden {
+    /// Records that a version leaves under the generation `now`.
+    pub fn add(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
+        self.0.push((id, stamp.generation, stamp.until.min(now)));
+    }
+
+    /// Drops the entry of a version.
+    pub fn forget(&mut self, id: Ballot) {
+        self.0.retain(|it| it.0 != id);
+    }
+
+    /// Their ids.
+    pub fn ids(&self) -> impl Iterator<Item = Ballot> {
+        self.0.iter().map(|it| it.0)
+    }
+
+    /// The stamp of a version, if it is hidden.
+    #[must_use]
+    pub fn stamp(&self, id: Ballot) -> Option<Stamp> {
+        let &(_, generation, until) = self.0.iter().find(|it| it.0 == id)?;
+        Some(Stamp {
+            generation,
+            until,
+            run_start: None,
+            is_hidden: true,
+        })
+    }
+
+    /// The newest one that a snapshot holds. The snapshot shows no version below it.
+    #[must_use]
+    pub fn held_by(&self, snapshot: Generation) -> Option<Ballot> {
+        let held =
+            (self.0.iter()).filter(|(_, from, until)| *from < snapshot && snapshot <= *until);
+        held.map(|it| it.0).max()
+    }
+
+    /// Whether there is none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
 }
 
 impl Stamp {
@@ -27,6 +78,7 @@ impl Stamp {
             generation,
             until: Generation(0),
             run_start: run_start.or(Some(id)),
+            is_hidden: false,
         }
     }
 
@@ -55,6 +107,12 @@ impl Stamp {
     #[must_use]
     pub fn precedes(self, snapshot: Generation) -> bool {
         self.generation < snapshot
+    }
+
+    /// Whether the key had the version when a snapshot was taken. The snapshot shows the newest such version.
+    #[must_use]
+    pub fn existed_at(self, snapshot: Generation) -> bool {
+        self.precedes(snapshot) && (!self.is_hidden || snapshot <= self.until)
     }
 
     /// Whether a snapshot holds the version.

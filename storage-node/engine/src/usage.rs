@@ -69,6 +69,8 @@ struct KeyUsage {
     versions: Option<Versions>,
     /// The rows that may exist but do not count: those of removed versions, and one that is still being inserted.
     removed: Vec<Ballot>,
+    /// These rows count wherever they are.
+    hidden: BTreeSet<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
 
@@ -83,12 +85,14 @@ impl KeyUsage {
             size: state.head.as_ref().map(|head| head.size),
             versions: state.has_noted_versions().then(|| state.versions()),
             removed,
+            hidden: state.hidden().ids().collect(),
             uploads: state.uploads.iter().map(|upload| upload.id).collect(),
         }
     }
 
     fn counts(&self, version: Ballot) -> bool {
         self.versions.is_some_and(|it| it.counts_row(version)) && !self.removed.contains(&version)
+            || self.hidden.contains(&version)
     }
 
     fn newest(&self) -> Ballot {
@@ -189,7 +193,7 @@ impl Store {
         old: &KeyUsage,
         new: &KeyUsage,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        if old.versions == new.versions && old.removed == new.removed {
+        if old.versions == new.versions && old.removed == new.removed && old.hidden == new.hidden {
             return Ok(Vec::new());
         }
         let (first, last) = (
@@ -202,7 +206,8 @@ impl Store {
             // The newest come first.
             false => self.rows_with_objects(row(last), &row(first))?,
         };
-        let removed: BTreeSet<Ballot> = old.removed.iter().chain(&new.removed).copied().collect();
+        let mut removed = &old.hidden ^ &new.hidden;
+        removed.extend(old.removed.iter().chain(&new.removed));
         for id in removed {
             let is_new = first == last || !(first..=last).contains(&id);
             let at = (RowTable::Objects, row(id));

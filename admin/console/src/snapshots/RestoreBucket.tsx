@@ -42,6 +42,7 @@ async function preview(props: Props, signal: AbortSignal) {
     changes: read.flatMap((page) => page.changes),
     failures: read.flatMap((page) => page.failures),
     unchanged: sum(read.map((page) => page.unchanged)),
+    warning: read.at(-1)?.warning,
     isComplete: read.at(-1)?.next === null,
   };
 }
@@ -93,7 +94,7 @@ export function RestoreBucket(props: Props) {
   );
 }
 
-function Preview({ changes, failures, unchanged, isComplete }: Awaited<ReturnType<typeof preview>>) {
+function Preview({ changes, failures, unchanged, warning, isComplete }: Awaited<ReturnType<typeof preview>>) {
   const returning = changes.filter(({ version_id }) => version_id !== null);
   const leaving = changes.length - returning.length;
   const sentences = [
@@ -108,6 +109,7 @@ function Preview({ changes, failures, unchanged, isComplete }: Awaited<ReturnTyp
         {isComplete && changes.length === 0 ? "There is nothing to restore here." : sentences.filter(Boolean).join(" ")}
         {!isComplete && " That covers only the first keys: the restore also goes through all the others."}
       </Notice>
+      {warning && <Notice tone="bad">Warning: {warning}.</Notice>}
       {failures[0] && (
         <Notice tone="bad">
           <bdi>

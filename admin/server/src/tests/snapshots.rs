@@ -2,7 +2,8 @@
 
 use super::*;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
-use ringfort_catalog::BackupEntry;
+use ringfort_catalog::{BackupEntry, BucketRole, RoleState, SnapshotSchedule, Term};
+use ringfort_replication::site_destination;
 
 /// A cluster in which the account `mine` has the versioned bucket `mine` with a schedule, and that account's administrator.
 async fn cluster() -> (Process, AccessKey) {
@@ -126,4 +127,63 @@ async fn a_backup_brings_back_the_schedule_but_no_snapshot() {
     let bucket = other.require_bucket("mine").await.unwrap();
     assert!(bucket.snapshots.list.is_empty() && bucket.snapshot_schedule.is_some());
     assert_eq!(other.schedule_jobs().await.unwrap(), [saved.name]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
+    let (process, owner) = cluster().await;
+    let catalog = &process.catalog;
+    let bucket = async || catalog.require_bucket("mine").await.unwrap();
+    let status = async |route: &str, body: Value| {
+        let route = route.replace(' ', " buckets/mine/");
+        process.send_as(&owner, &route, &body).await.status
+    };
+    let schedule = Some(SnapshotSchedule {
+        every_seconds: 60,
+        keep: 5,
+    });
+    let role = BucketRole {
+        state: RoleState::Secondary,
+        term: Term::default(),
+        peer: Some(site_destination(&*bucket().await)),
+        since_ms: 0,
+    };
+    catalog
+        .change_bucket_role(&*bucket().await, |_| Some(role.clone()))
+        .await
+        .unwrap();
+    catalog.set_pair_schedule(schedule).await.unwrap();
+    catalog
+        .apply_site_schedule(&*bucket().await, schedule)
+        .await
+        .unwrap();
+    for name in ["one", "two"] {
+        catalog
+            .create_snapshot(&*bucket().await, name, true)
+            .await
+            .unwrap();
+    }
+    let short = json!({"every_seconds": 10, "keep": 1});
+    assert_eq!(status("POST snapshots", json!({})).await, 403);
+    assert_eq!(status("PUT snapshot-schedule", short.clone()).await, 400);
+    assert_eq!(status("DELETE snapshot-schedule", Value::Null).await, 400);
+    assert_eq!(status("DELETE snapshot-hold", Value::Null).await, 403);
+
+    // Nor once the bucket no longer follows.
+    catalog
+        .change_bucket_role(&*bucket().await, |_| None)
+        .await
+        .unwrap();
+    assert_eq!(status("DELETE snapshots/one", Value::Null).await, 403);
+    assert_eq!(status("PUT snapshot-schedule", short).await, 200);
+    assert_eq!(catalog.prune_snapshot(&*bucket().await).await, Ok(None));
+    let bearer = format!("Bearer {TOKEN}");
+    let deleted = process
+        .send(
+            "DELETE buckets/mine/snapshots/one",
+            &[("authorization", &bearer)],
+            &Value::Null,
+        )
+        .await;
+    assert_eq!(deleted.status, 200);
 }

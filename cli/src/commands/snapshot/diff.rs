@@ -38,12 +38,18 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
         after: None,
     };
     let (mut added, mut changed, mut deleted, mut unchanged) = (0_u64, 0_u64, 0_u64, 0);
+    let mut unknown = 0;
     loop {
         let request = || {
             let (name, query) = (bucket.clone(), query.clone());
             client.call(GetBucketDiff { name, query })
         };
-        let page = retry_outages(request).await?;
+        let mut page = retry_outages(request).await?;
+        (page.changes).retain(|it| args.admin.json || !page.unknown.contains(&it.key));
+        for key in &page.unknown {
+            anstream::eprintln!("unknown  {}", printable(key));
+        }
+        unknown += page.unknown.len();
         for change in &page.changes {
             let (count, word) = match change.kind {
                 KeyChangeKind::Added => (&mut added, "added"),
@@ -71,7 +77,8 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
             "added: {added}; changed: {changed}; deleted: {deleted}; unchanged: {unchanged}"
         );
     }
-    Ok(())
+    let why = "some keys are unknown, because their version of that time may be gone: compare with a snapshot, or with a later time";
+    (unknown == 0).then_some(()).ok_or(Failure::failed(why))
 }
 
 fn line(word: &str, change: &KeyDifference, is_json: bool) -> Result<String, Failure> {

@@ -49,6 +49,10 @@ pub(super) async fn list(args: ListArgs) -> Result<(), Failure> {
         });
     }
     print_list(&list, counted);
+    list.snapshots
+        .last()
+        .into_iter()
+        .for_each(print_completeness);
     match &space {
         _ if list.snapshots.is_empty() => {}
         Ok(SpacePage { next: Some(_), .. }) => {
@@ -130,6 +134,7 @@ pub(super) async fn one(args: NamedArgs) -> Result<(), Failure> {
         anstream::println!("S3 bucket  {}", printable(&snapshot.alias));
         anstream::println!("taken      {}{by}", moment(snapshot.created_ms));
         anstream::println!("state      {}", finality(&snapshot));
+        print_completeness(&snapshot);
     }
     let all = count_all(&client, &args.bucket).await?;
     let space = space_of(&all, &snapshot);
@@ -158,6 +163,15 @@ pub(super) const fn finality(snapshot: &SnapshotInfo) -> &'static str {
         false => {
             "not final yet: it is readable and protected, but a write that was under way may still join it"
         }
+    }
+}
+
+/// For the snapshot of a bucket that receives replicas.
+pub(super) fn print_completeness(snapshot: &SnapshotInfo) {
+    let time = (snapshot.complete_before_ms).map_or_else(|| "an unknown time".to_owned(), moment);
+    if snapshot.is_of_copy {
+        let name = printable(&snapshot.name);
+        anstream::println!("{name} is complete up to {time}: later replicas arrive in any order");
     }
 }
 

@@ -158,6 +158,8 @@ mod tests {
     fn after(hours: u64, change: fn(&mut SnapshotList)) -> (String, crate::claim::ClaimState) {
         let mut list = SnapshotList {
             snapshots: vec![SnapshotInfo {
+                is_of_copy: false,
+                complete_before_ms: None,
                 name: "first".to_owned(),
                 alias: String::new(),
                 created_ms: 0,

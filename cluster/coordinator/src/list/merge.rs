@@ -6,7 +6,7 @@ use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::overrides::Overrides;
-use ringfort_ring::register::stamp::Stamp;
+use ringfort_ring::register::stamp::{Hidden, Stamp};
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::BodyOwner;
@@ -86,6 +86,7 @@ pub(super) struct LiveRow {
     pub(super) original_id: Option<String>,
     pub(super) owner: Option<BodyOwner>,
     pub(super) stamp: Stamp,
+    pub(super) hidden: Hidden,
 }
 
 type FoundRow = (ObjectKey, Ballot, Option<LiveRow>);
@@ -121,9 +122,11 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
                 overrides: versions.overrides,
                 original_id: versions.original_id,
                 stamp: versions.stamp,
+                hidden: versions.hidden,
                 ..LiveRow::default()
             };
-            Ok((key, accepted, (!found.versions.is_empty()).then_some(found)))
+            let is_there = !found.versions.is_empty() || !found.hidden.is_empty();
+            Ok((key, accepted, is_there.then_some(found)))
         }
         ListEntry::Prefix {
             prefix,

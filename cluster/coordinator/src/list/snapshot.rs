@@ -49,7 +49,7 @@ impl Cut<'_> {
         if self.rest_of(key).is_some() {
             return false;
         }
-        if !stamp.precedes(self.snapshot) {
+        if !stamp.existed_at(self.snapshot) {
             self.run_start = stamp.run_start.map(|id| (key.clone(), id));
             return true;
         }
@@ -113,21 +113,22 @@ impl Coordinator {
         (key, state): (&ObjectKey, &KeyState),
         snapshot: Generation,
     ) -> Result<Option<Ballot>, ReadError> {
+        let (bucket, hidden) = (bucket.with_hidden(), state.hidden().held_by(snapshot));
         let Some(newest) = state.versions().newest else {
-            return Ok(None);
+            return Ok(hidden);
         };
         let (mut id, mut stamp, mut limit) = (newest.id, state.stamp(), 1);
-        while !stamp.precedes(snapshot) {
+        while !stamp.existed_at(snapshot) {
             let below = stamp.run_start.unwrap_or(id);
             let older = self.older_versions(bucket, key, below, limit).await?;
-            let shown = older.iter().find(|it| it.stamp.precedes(snapshot));
+            let shown = older.iter().find(|it| it.stamp.existed_at(snapshot));
             let Some(next) = shown.or(older.last()) else {
-                return Ok(None);
+                return Ok(hidden);
             };
             (id, stamp) = (next.version.id, next.stamp);
             limit = (limit * 4).min(self.scan_page());
         }
-        Ok(Some(id))
+        Ok(hidden.max(Some(id)))
     }
 
     /// As [`Coordinator::list`], for the objects that a snapshot shows.
@@ -226,7 +227,7 @@ impl Coordinator {
         };
         loop {
             asked.limit = asked.limit.max(VERSIONS_MIN).min(self.scan_page());
-            let page = self.list_versions(bucket, &asked).await?;
+            let page = self.list_versions(bucket.with_hidden(), &asked).await?;
             let needed: usize = (page.entries.into_iter())
                 .map(|it| usize::from(cut.take(it)))
                 .sum();

@@ -16,6 +16,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
+use ringfort_ring::register::stamp::Hidden;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
@@ -29,12 +30,16 @@ struct Key {
     key: ObjectKey,
     versions: Versions,
     overrides: Overrides<AmendedSummary>,
+    hidden: Hidden,
 }
 
 /// A page being built.
 struct Page<'a> {
     query: &'a VersionQuery,
+    sees_hidden: bool,
     key: Option<Key>,
+    /// The newest version of that key, while hidden ones above it come first, and the name of its row.
+    deferred: Option<(ObjectKey, ListedVersion)>,
     entries: Vec<ListedVersion>,
     /// Keys that were read before the latest listing of their rows.
     read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
@@ -56,7 +61,9 @@ impl Coordinator {
         let mut size = PageSize::new(wanted);
         let mut page = Page {
             query,
+            sees_hidden: bucket.sees_hidden,
             key: None,
+            deferred: None,
             entries: Vec::new(),
             read_ahead: BTreeMap::new(),
         };
@@ -81,6 +88,9 @@ impl Coordinator {
             let again = self
                 .take_in((bucket, deadline), &asked, merged, &pages, &view, &mut page)
                 .await?;
+            if again.is_none() {
+                page.reach(up_to.as_deref());
+            }
             let is_truncated = page.entries.len() >= wanted;
             if is_truncated || (again.is_none() && up_to.is_none()) {
                 return Ok(page.finish(is_truncated));
@@ -126,6 +136,7 @@ impl Coordinator {
     ) -> Result<Option<After>, ReadError> {
         let mut names = merged.names.into_iter();
         while let Some(((name, _), candidate)) = names.next() {
+            page.reach(Some(name.as_bytes()));
             if page.entries.len() > page.query.limit {
                 return Ok(None);
             }
@@ -237,18 +248,33 @@ impl Page<'_> {
         } else {
             self.key = Some(Key {
                 key: key.clone(),
+                hidden: found.hidden,
                 versions: found.versions,
                 overrides: found.overrides,
             });
         }
     }
 
-    /// Moves a position past the rows that are newer than their key's current version: none of them counts.
+    /// Shows the deferred version if its place is before this name. `None` is the end.
+    fn reach(&mut self, name: Option<&[u8]>) {
+        let due = (self.deferred).take_if(|(row, _)| name.is_none_or(|it| row.as_bytes() <= it));
+        self.entries.extend(due.map(|(_, entry)| entry));
+    }
+
+    /// The newest hidden version of the key, if the page shows it.
+    fn highest_hidden(&self) -> Option<Ballot> {
+        let at = self.key.as_ref().filter(|_| self.sees_hidden)?;
+        at.hidden.ids().max()
+    }
+
+    /// Moves a position past the rows that are newer than every version of their key: none of them counts.
     fn skip_removed(&self, after: After) -> After {
         let Some((row, at)) = row_at(&after).zip(self.key.as_ref()) else {
             return after;
         };
         let newest = at.versions.newest.map_or(Ballot::ZERO, |newest| newest.id);
+        let above = |id: Ballot| Ballot::last_at(id.time.plus_ms(1));
+        let newest = newest.max(self.highest_hidden().map_or(newest, above));
         let (key, id) = row.split();
         match key == at.key.as_str() && id.is_none_or(|id| id > newest) {
             true => After::Key(at.key.row_of(newest).into()),
@@ -269,7 +295,11 @@ impl Page<'_> {
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();
         key.is_some_and(|at| {
-            at.key.as_str() == row.split().0 && at.overrides.counts_row(&at.versions, id)
+            let counts = match at.hidden.stamp(id) {
+                Some(_) => self.sees_hidden,
+                None => at.overrides.counts_row(&at.versions, id),
+            };
+            at.key.as_str() == row.split().0 && counts
         })
     }
 
@@ -282,6 +312,7 @@ impl Page<'_> {
         if older.is_none() {
             self.key = Some(Key {
                 key: row,
+                hidden: found.hidden,
                 versions: found.versions,
                 overrides: found.overrides,
             });
@@ -294,16 +325,21 @@ impl Page<'_> {
             Some(amended) => amended.object.clone().zip(Some(amended.owner)),
             None => found.object.zip(found.owner),
         };
-        match folded {
-            Some(prefix) => self.push_prefix(prefix),
-            None => self.entries.push(ListedVersion::Version {
-                key,
-                version,
-                original_id: found.original_id,
-                is_latest: older.is_none(),
-                object,
-                stamp: older.map_or(found.stamp.current(), |_| found.stamp),
-            }),
+        let hidden = older.and_then(|id| self.key.as_ref()?.hidden.stamp(id));
+        let entry = ListedVersion::Version {
+            key,
+            version,
+            original_id: found.original_id,
+            is_latest: older.is_none(),
+            object,
+            stamp: hidden.unwrap_or(older.map_or(found.stamp.current(), |_| found.stamp)),
+        };
+        match (folded, &self.key) {
+            (Some(prefix), _) => self.push_prefix(prefix),
+            (None, Some(at)) if older.is_none() && self.highest_hidden() > Some(version.id) => {
+                self.deferred = Some((at.key.row_of(version.id), entry));
+            }
+            (None, _) => self.entries.push(entry),
         }
     }
 

@@ -75,7 +75,7 @@ impl Coordinator {
         key: &ObjectKey,
         owners: &HashSet<BodyOwner>,
     ) -> Result<HashMap<BodyOwner, Ballot>, ReadError> {
-        let limit = self.scan_page();
+        let (bucket, limit) = (bucket.with_hidden(), self.scan_page());
         let mut found = HashMap::new();
         let born = owners.iter().filter_map(birth_of).max();
         if let Some(born) = born {

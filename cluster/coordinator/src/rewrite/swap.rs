@@ -89,7 +89,7 @@ impl BodySwap<'_> {
     pub(super) fn apply(&self, edit: &mut VersionEdit<'_>) -> Result<SwapOutcome, Missing> {
         let version = self.old.version;
         edit.prefetch_to_amend(version)?;
-        let Some(current) = edit.version(version)?.and_then(|state| state.head) else {
+        let Some(current) = edit.kept_version(version)?.and_then(|state| state.head) else {
             return Ok(SwapOutcome::Outdated);
         };
         // A repeated swap must not tell its caller to delete the chunks that the version has now.

@@ -21,6 +21,8 @@ pub struct BucketRef {
     pub partition: Option<PartitionId>,
     /// Its newest snapshot. While it has one, versions are stamped.
     pub latest_snapshot: Option<Generation>,
+    /// Whether listings of versions and reads by position include those that only snapshots show.
+    pub sees_hidden: bool,
 }
 
 impl BucketRef {
@@ -31,7 +33,15 @@ impl BucketRef {
         shard_count: 1,
         partition: None,
         latest_snapshot: None,
+        sees_hidden: false,
     };
+
+    /// The bucket with its hidden versions, for whatever reads a snapshot or looks after stored bytes.
+    #[must_use]
+    pub const fn with_hidden(mut self) -> Self {
+        self.sees_hidden = true;
+        self
+    }
 
     /// The bucket of a row as a replica knows it: by the row's partition and the generation that it holds.
     #[must_use]
@@ -42,6 +52,7 @@ impl BucketRef {
             shard_count: 1,
             partition: Some(partition),
             latest_snapshot: None,
+            sees_hidden: false,
         }
     }
 }
@@ -50,6 +61,8 @@ impl BucketRef {
 pub trait BucketFollower: Sync {
     /// The bucket as it is now, unless the change affects what the proposal decides or whether it is allowed.
     fn follow(&self) -> BoxFuture<'_, Option<BucketRef>>;
+    /// What it has last returned, and that bucket's snapshots.
+    fn followed(&self) -> Option<(BucketRef, Vec<Generation>)>;
 }
 
 /// One client operation. It stays the same across all of the coordinator's attempts.

@@ -3,8 +3,8 @@
 use super::edit::{EditContext, IdsBelow, Missing, VersionEdit};
 use super::{is_untidy, row_key};
 use crate::{
-    BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed, ReadError, Seen,
-    WriteError,
+    BucketFollower, BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed,
+    ReadError, Seen, WriteError,
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -58,12 +58,27 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         key: &RowKey,
+        operation: OperationContext,
+        decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
+    ) -> Result<Edited<R>, WriteError> {
+        self.edit_following((bucket, None), key, operation, decide)
+            .await
+    }
+
+    /// As [`Coordinator::edit_versions`], but it goes on under a later generation if `follower` allows that.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn edit_following<R: Send>(
+        &self,
+        at @ (bucket, _): (BucketRef, Option<&dyn BucketFollower>),
+        key: &RowKey,
         mut operation: OperationContext,
         decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
     ) -> Result<Edited<R>, WriteError> {
         let (mut listed, mut limits) = (None, SEARCH_LIMITS.into_iter());
         loop {
-            let proposal = self.propose_edit(bucket, key, &operation, listed.as_ref(), &decide);
+            let proposal = self.propose_edit(at, key, &operation, listed.as_ref(), &decide);
             let from = match Box::pin(proposal).await? {
                 Ok(edited) => return Ok(edited),
                 Err(from) => from,
@@ -141,14 +156,19 @@ impl Coordinator {
     /// The inner error is the listing that the edit needs.
     async fn propose_edit<R: Send>(
         &self,
-        bucket: BucketRef,
+        at @ (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
         key: &RowKey,
         operation: &OperationContext,
         listed: Option<&IdsBelow>,
         decide: &(impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Sync),
     ) -> Result<Result<Edited<R>, Search>, WriteError> {
         let (mut attempts, mut was_in_place) = (BTreeMap::new(), false);
+        let current = || {
+            let followed = follower.and_then(BucketFollower::followed);
+            followed.unwrap_or_else(|| (bucket, operation.snapshots.clone()))
+        };
         let change = |seen: Seen<'_, KeyState>| {
+            let (bucket, snapshots) = current();
             let (ballot, may_override) = (seen.ballot, self.may_override(seen.state));
             let context = EditContext {
                 key,
@@ -157,7 +177,7 @@ impl Coordinator {
                 bypasses_governance: operation.bypasses_governance,
                 removals_max: removals_max(may_override, attempts.len()),
                 listed,
-                snapshots: &operation.snapshots,
+                snapshots: &snapshots,
                 latest_snapshot: bucket.latest_snapshot,
             };
             let mut edit = VersionEdit::new(context, seen);
@@ -185,7 +205,7 @@ impl Coordinator {
             );
             write
         };
-        let proposed = self.propose(bucket, key, operation, change).await;
+        let proposed = self.propose_following(at, key, operation, change).await;
         let (ballot, state, answer) = match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
@@ -206,7 +226,7 @@ impl Coordinator {
         let Some(attempt) = attempts.remove(&ballot) else {
             return Ok(Ok(Edited::Repeated(answer)));
         };
-        self.free_removed(bucket, key, (ballot, &state), attempt.removed);
+        self.free_removed(current().0, key, (ballot, &state), attempt.removed);
         if let Some(answer) = attempt.unrecorded_answer
             && operation.invocation.is_some()
         {

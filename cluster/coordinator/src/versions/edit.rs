@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_ring::register::lock::Held;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::alias::Alias;
 use ringfort_types::event::Event;
@@ -53,6 +54,17 @@ pub(super) struct EditContext<'a> {
     pub(super) listed: Option<&'a IdsBelow>,
     pub(super) snapshots: &'a [Generation],
     pub(super) latest_snapshot: Option<Generation>,
+}
+
+/// What a removal does with a version that a snapshot holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfHeld {
+    /// Nothing.
+    Refuse,
+    /// The version leaves the key, and its row stays. It needs feature level 5, and must be the edit's only removal.
+    Hide,
+    /// Removes a delete marker that covers nothing: no snapshot shows the key either way.
+    DropLoneMarker,
 }
 
 /// A version that an edit amends or removes.
@@ -158,7 +170,7 @@ impl<'a> VersionEdit<'a> {
     /// # Errors
     /// The rows that have not been read.
     pub fn prefetch_to_amend(&self, id: Ballot) -> Result<(), Missing> {
-        if !self.state.counts_row(id) {
+        if !self.state.keeps_row(id) {
             return Ok(());
         }
         let body = match self.context.may_override {
@@ -174,12 +186,20 @@ impl<'a> VersionEdit<'a> {
     /// # Errors
     /// Its row, if that has not been read.
     pub fn version(&mut self, id: Ballot) -> Result<Option<KeyState>, Missing> {
+        Ok(self.kept_version(id)?.filter(|_| !self.state.hides(id)))
+    }
+
+    /// The same for a version that may be hidden.
+    ///
+    /// # Errors
+    /// As [`Self::version`].
+    pub fn kept_version(&mut self, id: Ballot) -> Result<Option<KeyState>, Missing> {
         if self.is_newest(id) {
             return Ok(Some(self.state.clone()));
         }
         self.prefetch([id])?;
         let row = self.found(id).and_then(|row| row.state.clone());
-        let version = self.state.resolve_row(id, row);
+        let version = self.state.resolve_kept_row(id, row);
         // A rival has probably replaced the null version since the Prepare. Only a chosen write proves that there is none.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
@@ -191,7 +211,7 @@ impl<'a> VersionEdit<'a> {
     /// Rows that have not been read. The inner error is the lock that forbids the change.
     pub fn amend(&mut self, id: Ballot, head: ObjectHead) -> Result<Result<(), Held>, Missing> {
         self.prefetch_to_amend(id)?;
-        let Some(before) = self.version(id)? else {
+        let Some(before) = self.kept_version(id)? else {
             return Ok(Ok(()));
         };
         let mut after = before.clone();
@@ -232,6 +252,14 @@ impl<'a> VersionEdit<'a> {
     /// # Errors
     /// What has not been read. The inner error is the lock or snapshot that forbids the removal.
     pub fn remove(&mut self, id: Ballot) -> Result<Result<(), Held>, Missing> {
+        self.remove_or(id, IfHeld::Refuse)
+    }
+
+    /// As [`Self::remove`], but a snapshot need not forbid it. A lock always does.
+    ///
+    /// # Errors
+    /// As [`Self::remove`].
+    pub fn remove_or(&mut self, id: Ballot, if_held: IfHeld) -> Result<Result<(), Held>, Missing> {
         let Some(version) = self.version(id)? else {
             return Ok(Ok(()));
         };
@@ -244,8 +272,16 @@ impl<'a> VersionEdit<'a> {
             Ok(ended_ms) => ended_ms,
             Err(held) => return Ok(Err(held)),
         };
-        if let Some(snapshot) = self.holder(id, &version) {
-            return Ok(Err(Held::Snapshot(snapshot)));
+        let stamp = match self.is_newest(id) {
+            true => version.stamp().current(),
+            false => version.stamp(),
+        };
+        let is_needless = if_held == IfHeld::DropLoneMarker && self.is_lone_marker(id)?;
+        let holder = self.holder(id, stamp).filter(|_| !is_needless);
+        match (holder, self.seen.generation) {
+            (None, _) => self.removed.push((id, version.head.clone())),
+            (Some(_), Some(now)) if if_held == IfHeld::Hide => self.hide(id, stamp, now),
+            (Some(snapshot), _) => return Ok(Err(Held::Snapshot(snapshot))),
         }
         self.state.record_removal(&version, self.context.now_ms);
         let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
@@ -266,7 +302,8 @@ impl<'a> VersionEdit<'a> {
         } else {
             (None, self.predecessor_without(id, &version))
         };
-        let change = versions.remove(id, promoted);
+        let mut change = versions.remove(id, promoted);
+        change.next.removed.take_if(|_| holder.is_some());
         if let Some(earlier) = change.drops {
             overrides.remove(earlier);
         }
@@ -284,7 +321,6 @@ impl<'a> VersionEdit<'a> {
         self.state.set_predecessor(predecessor);
         self.state.wait_until(ended_ms);
         self.removed_aliases.extend(version.alias());
-        self.removed.push((id, version.head.clone()));
         self.changes.push(VersionChange {
             before: version,
             after: None,
@@ -293,17 +329,51 @@ impl<'a> VersionEdit<'a> {
         Ok(Ok(()))
     }
 
-    /// The oldest snapshot that holds a version, given a state whose newest version it is.
-    fn holder(&self, id: Ballot, version: &KeyState) -> Option<Generation> {
+    fn hide(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
+        self.copy_if_newest(id);
+        let mut hidden = self.state.hidden();
+        hidden.add(id, stamp, now);
+        self.state.set_hidden(&hidden);
+    }
+
+    /// Removes a hidden version, unless a snapshot holds it. That is no event. Returns its size if it did.
+    ///
+    /// # Errors
+    /// Its row, if that has not been read.
+    pub fn free(&mut self, id: Ballot) -> Result<Option<u64>, Missing> {
+        let (mut hidden, mut overrides) = (self.state.hidden(), self.state.overrides());
+        if (hidden.stamp(id)).is_none_or(|it| self.holder(id, it).is_some()) {
+            return Ok(None);
+        }
+        let head = self.kept_version(id)?.and_then(|it| it.head);
+        let size = head.as_ref().map_or(0, |it| it.size);
+        hidden.forget(id);
+        overrides.remove(id);
+        self.state.set_hidden(&hidden);
+        self.state.set_overrides(overrides);
+        self.removed.push((id, head));
+        self.is_changed = true;
+        Ok(Some(size))
+    }
+
+    /// Whether a version is the newest, and a delete marker with no row below it, hidden or not.
+    ///
+    /// # Errors
+    /// What has not been read.
+    pub fn is_lone_marker(&mut self, id: Ballot) -> Result<bool, Missing> {
+        let covers_hidden = self.state.hidden().ids().any(|it| it < id);
+        let is_marker = self.is_newest(id) && self.state.is_marked();
+        Ok(is_marker && !covers_hidden && self.second_newest()?.is_none())
+    }
+
+    /// The oldest snapshot that holds a version, and no hidden one above it.
+    fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
         let (snapshots, latest) = (self.context.snapshots, self.context.latest_snapshot);
         if snapshots.last().copied() != latest {
             return latest;
         }
-        let stamp = match self.is_newest(id) {
-            true => version.stamp().current(),
-            false => version.stamp(),
-        };
-        stamp.holder(snapshots.iter().copied())
+        let (hidden, all) = (self.state.hidden(), snapshots.iter().copied());
+        stamp.holder(all.filter(|it| hidden.held_by(*it) <= Some(id)))
     }
 
     /// Hides the row `id` until a version is inserted there. That ends an earlier reservation, whose row is then removed.
@@ -380,6 +450,12 @@ impl<'a> VersionEdit<'a> {
     /// Tidies the key even on full disks, and if `id` is the newest version, overwrites the row that it has left. A tombstone would
     /// hide the version from readers that still take it for an older one. The edit must change nothing else.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
+        self.copy_if_newest(id);
+        self.is_changed = true;
+        self.copy_amendments(None)
+    }
+
+    fn copy_if_newest(&mut self, id: Ballot) {
         if let Some(newest) = self.state.versions().newest.filter(|it| it.id == id) {
             self.rows.push(row_of_newest(
                 self.context.key,
@@ -388,8 +464,6 @@ impl<'a> VersionEdit<'a> {
                 self.seen.generation,
             ));
         }
-        self.is_changed = true;
-        self.copy_amendments(None)
     }
 
     /// Replaces the inline body of the newest version, to match its amended head.
@@ -460,7 +534,7 @@ impl<'a> VersionEdit<'a> {
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
         for read @ RowRead { id, .. } in self.amended_except(except) {
             self.require([read])?;
-            if let Some(version) = self.version(id)? {
+            if let Some(version) = self.kept_version(id)? {
                 if self.body_of(id, &version).is_err() {
                     continue;
                 }
@@ -496,7 +570,7 @@ impl<'a> VersionEdit<'a> {
     fn require(&self, reads: impl IntoIterator<Item = RowRead>) -> Result<(), Missing> {
         let is_missing = |read: &RowRead| {
             let lacks_body = |row: &FoundRow| row.body.is_none() && row.asked < read.body;
-            self.found(read.id).is_none_or(lacks_body) && self.state.counts_row(read.id)
+            self.found(read.id).is_none_or(lacks_body) && self.state.keeps_row(read.id)
         };
         let missing: Vec<_> = reads.into_iter().filter(is_missing).collect();
         if missing.is_empty() {

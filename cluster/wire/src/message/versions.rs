@@ -1,12 +1,13 @@
 //! What a listing says of a key's versions.
 //!
 //! It is encoded as plain [`Versions`], unless it has overrides, an original id or a stamp. Those use further discriminants of the
-//! first field's `Option`. No process receives one that it cannot read, because they need feature level 3, and stamps level 4.
+//! first field's `Option`. No process receives one that it cannot read, because they need feature level 3, stamps level 4, and
+//! hidden versions level 5.
 
 use super::summary::{self, ObjectSummary};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
-use ringfort_ring::register::stamp::Stamp;
+use ringfort_ring::register::stamp::{Hidden, Stamp};
 use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ pub struct VersionsSummary {
     pub original_id: Option<String>,
     /// The stamp of the newest version.
     pub stamp: Stamp,
+    /// The versions that only snapshots show.
+    pub hidden: Hidden,
 }
 
 /// The fields of a row's listing entry that an amendment replaces.
@@ -43,7 +46,7 @@ impl VersionsSummary {
         let objects = self.overrides.amended().flat_map(|(_, it)| &it.object);
         let amended: usize = objects.map(|it| ENTRY + it.bytes_at_most()).sum();
         let id = self.original_id.as_ref().map_or(0, |id| 8 + id.len());
-        let stamps = usize::from(self.stamp != Stamp::default());
+        let stamps = usize::from(self.stamp != Stamp::default()) + self.hidden.ids().count();
         id + amended + ENTRY * (self.overrides.removed().count() + stamps)
     }
 }
@@ -62,6 +65,7 @@ impl From<&KeyState> for VersionsSummary {
             versions: state.versions(),
             original_id: state.original_id().map(str::to_owned),
             stamp: state.stamp(),
+            hidden: state.hidden(),
             overrides,
         }
     }
@@ -86,6 +90,12 @@ enum Newest {
         Option<String>,
         Stamp,
     ),
+    WithHidden(
+        Option<Version>,
+        Overrides<AmendedSummary>,
+        Option<String>,
+        (Stamp, Hidden),
+    ),
 }
 
 impl From<VersionsSummary> for Sent {
@@ -95,7 +105,10 @@ impl From<VersionsSummary> for Sent {
             null,
             removed,
         } = summary.versions;
-        let newest = if summary.stamp != Stamp::default() {
+        let newest = if !summary.hidden.is_empty() {
+            let stamps = (summary.stamp, summary.hidden);
+            Newest::WithHidden(newest, summary.overrides, summary.original_id, stamps)
+        } else if summary.stamp != Stamp::default() {
             Newest::WithStamp(
                 newest,
                 summary.overrides,
@@ -119,7 +132,7 @@ impl From<VersionsSummary> for Sent {
 
 impl From<Sent> for VersionsSummary {
     fn from(sent: Sent) -> Self {
-        let mut stamp = Stamp::default();
+        let (mut stamp, mut hidden) = (Stamp::default(), Hidden::default());
         let (newest, overrides, original_id) = match sent.newest {
             Newest::None => (None, Overrides::default(), None),
             Newest::Some(newest) => (Some(newest), Overrides::default(), None),
@@ -127,6 +140,10 @@ impl From<Sent> for VersionsSummary {
             Newest::WithOriginalId(newest, overrides, id) => (newest, overrides, Some(id)),
             Newest::WithStamp(newest, overrides, id, sent) => {
                 stamp = sent;
+                (newest, overrides, id)
+            }
+            Newest::WithHidden(newest, overrides, id, stamps) => {
+                (stamp, hidden) = stamps;
                 (newest, overrides, id)
             }
         };
@@ -140,6 +157,7 @@ impl From<Sent> for VersionsSummary {
             overrides,
             original_id,
             stamp,
+            hidden,
         }
     }
 }

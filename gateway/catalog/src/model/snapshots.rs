@@ -4,6 +4,7 @@ use crate::error::CatalogError;
 use ringfort_ring::id::Generation;
 use ringfort_ring::register::stamp::Stamp;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most snapshots of a bucket. They are part of its record.
 pub const SNAPSHOTS_MAX: usize = 256;
@@ -43,6 +44,24 @@ pub struct Snapshots {
     /// Set by a recovery in every versioned bucket, until an operator releases it. It affects only versions that were replaced while
     /// the bucket had snapshots.
     pub hold: Option<RecoveryHold>,
+    /// Stored apart, from feature level 5 on. A cached bucket may lag behind in this.
+    #[serde(skip)]
+    pub notes: SnapshotNotes,
+}
+
+/// What a bucket records about its snapshots besides their list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotNotes {
+    /// Whether a version may have been hidden, which lifecycle passes then look for.
+    pub has_hidden: bool,
+    /// The site's schedule, while the bucket follows the paired site.
+    pub site_schedule: Option<SnapshotSchedule>,
+    /// The snapshots which that schedule has taken. Only operators delete them.
+    pub of_site: BTreeSet<Generation>,
+    /// Those taken while the bucket received replicas, and before when they lack none.
+    pub of_copy: BTreeMap<Generation, Option<u64>>,
+    /// When a restore or clone has last said that it reads a snapshot, by the digest of its name.
+    pub pins: BTreeMap<(Generation, [u8; 32]), u64>,
 }
 
 /// Why a snapshot was not taken or deleted.
@@ -101,6 +120,13 @@ impl Snapshots {
             hold.after < stamp.last_generation() && stamp.precedes(hold.before)
         };
         stamp.holder(self.generations()).is_some() || self.hold.is_some_and(may_be_held)
+    }
+
+    pub(crate) fn remove(&mut self, generation: Generation) {
+        self.list.retain(|it| it.generation != generation);
+        self.notes.of_site.remove(&generation);
+        self.notes.of_copy.remove(&generation);
+        self.notes.pins.retain(|pin, _| pin.0 != generation);
     }
 
     pub(crate) fn add(&mut self, snapshot: Snapshot) -> Result<(), SnapshotError> {

@@ -40,7 +40,7 @@ pub(super) struct RequestedAccess<'a> {
     pub(super) key: Option<&'a ObjectKey>,
     pub(super) version: Option<&'a VersionId>,
     /// A key that a listing would show.
-    listed: Option<&'a str>,
+    pub(super) listed: Option<&'a str>,
 }
 
 impl<'a> RequestedAccess<'a> {

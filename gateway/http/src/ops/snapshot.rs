@@ -1,6 +1,6 @@
 //! Requests to a snapshot's alias. They run as requests to the real bucket, whose value then stands for the snapshot.
 //!
-//! Promises: an alias changes nothing, and shows nothing that the requester could not read in the real bucket by version id.
+//! Promises: an alias changes nothing, and shows nothing that the requester could not find in the real bucket by listing its versions, and read there by id.
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
@@ -36,7 +36,7 @@ impl RequestContext {
     /// The bucket as the alias `name` shows it; `None` if there is no such snapshot.
     ///
     /// # Errors
-    /// `AccessDenied` for a write, and instead of `None` for a requester who may not list the bucket's versions.
+    /// `AccessDenied` for a write. For a key, and instead of `None`, also for a requester who may not list the bucket's versions.
     #[boxed]
     pub(super) async fn find_snapshot<'a>(
         &self,
@@ -48,18 +48,21 @@ impl RequestContext {
         let Some(real) = self.gateway.catalog().real_name(name).await? else {
             return Ok(None);
         };
-        let mut bucket = self.find_bucket(&real, is_fresh).await?;
-        let mut snapshot = bucket.as_ref().and_then(|it| it.at_alias(&alias));
-        if snapshot.is_none() && bucket.is_some() && !is_fresh {
-            // The cached bucket may predate the snapshot.
-            bucket = self.find_bucket(&real, true).await?;
-            snapshot = bucket.as_ref().and_then(|it| it.at_alias(&alias));
+        let Some(bucket) = self.find_bucket(&real, is_fresh).await? else {
+            return Ok(None);
+        };
+        let (snapshot, mut allowed) = (bucket.at_alias(&alias), Ok(()));
+        // A snapshot's name can be guessed, unlike the id of a version that was withdrawn.
+        if snapshot.is_none() || access.key.is_some() {
+            let mut list = self.access_for(Operation::ListObjectVersions, None, None);
+            list.listed = access.key.map(ObjectKey::as_str);
+            allowed = self.authorize(&bucket, &list).await;
         }
-        if let (Some(bucket), None) = (&bucket, &snapshot) {
-            let list = self.access_for(Operation::ListObjectVersions, None, None);
-            self.authorize(bucket, &list).await?;
+        if !is_fresh && (snapshot.is_none() || allowed.is_err()) {
+            // The cached bucket may predate the snapshot or a grant.
+            return self.find_snapshot((name, alias), access, true).await;
         }
-        Ok(snapshot.map(Arc::new))
+        allowed.map(|()| snapshot.map(Arc::new))
     }
 
     /// Tells policies which version a snapshot shows under a key, if they ask.

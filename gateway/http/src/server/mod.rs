@@ -78,9 +78,14 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), tiers.clone(), replicator.clone(), day)
         });
-        let catalog = self.catalog().clone();
+        let (catalog, replicator) = (self.catalog().clone(), self.replicator().clone());
         jobs.spawn("snapshot-schedule", shutdown, move || {
-            ringfort_lifecycle::run_snapshot_schedules(catalog.clone())
+            let replicator = replicator.clone();
+            let completeness: ringfort_lifecycle::Completeness = Box::new(move |bucket| {
+                let replicator = replicator.clone();
+                Box::pin(async move { replicator.complete_before_ms(&bucket).await })
+            });
+            ringfort_lifecycle::run_snapshot_schedules(catalog.clone(), completeness)
         });
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());

@@ -6,7 +6,9 @@
 use super::{Expiry, is_due, is_removable};
 use crate::record::Removed;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, WriteError};
+use ringfort_coordinator::{
+    Edited, IfHeld, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, WriteError,
+};
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_objects::history::awaits_replication;
 use ringfort_ring::ballot::Ballot;
@@ -119,8 +121,7 @@ impl Expiry<'_> {
                 break;
             }
         }
-        let is_held = (self.bucket.snapshots).prevent_expiry(state.stamp().current());
-        if last == newest.id && state.is_marked() && !is_held {
+        if last == newest.id && state.is_marked() {
             let id = VersionId::of(newest, state.original_id());
             removed.delete_markers += u64::from(self.expire_marker(key, newest, &id).await?);
         }
@@ -338,9 +339,8 @@ impl Expiry<'_> {
         let operation = self.objects.coordinator().operation(None);
         let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
             Ok(is_due(Some(expiry), edit.seen())
-                && edit.is_newest(marker.id)
-                && edit.second_newest()?.is_none()
-                && edit.remove(marker.id)?.is_ok())
+                && edit.is_lone_marker(marker.id)?
+                && edit.remove_or(marker.id, IfHeld::DropLoneMarker)?.is_ok())
         });
         let is_removed = edited.await? == Edited::Done(true);
         if is_removed {

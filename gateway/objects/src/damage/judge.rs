@@ -227,7 +227,11 @@ impl DamageLog {
             SuspectedVersion::OwnedBy(owner) => coordinator.version_of(bucket, key, owner).await?,
         };
         match id {
-            Some(id) => coordinator.read_version(bucket, key, id).await,
+            Some(id) => {
+                coordinator
+                    .read_version(bucket.with_hidden(), key, id)
+                    .await
+            }
             None => Ok(None),
         }
     }

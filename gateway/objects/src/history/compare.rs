@@ -1,7 +1,8 @@
 //! Walks a bucket's histories to tell what it showed earlier, what has changed, and what its snapshots hold. Changes nothing.
 
 use super::{HistoryEntry, KeyHistory};
-use crate::Objects;
+use crate::rewind::past::Past;
+use crate::{Objects, System};
 use ringfort_admin_api::quota::UsageInfo;
 use ringfort_admin_api::snapshot::{
     DiffPage, KeyChangeKind, KeyDifference, PastObject, PastPage, ShownVersion, SnapshotSpace,
@@ -40,7 +41,7 @@ pub struct KeyRange<'a> {
 
 impl KeyHistory {
     /// The object that the key shows at a moment.
-    fn object_at(&self, moment: Moment) -> Option<&HistoryEntry> {
+    pub(crate) fn object_at(&self, moment: Moment) -> Option<&HistoryEntry> {
         let shown = match moment {
             Moment::Snapshot(generation) => self.shown_in(generation),
             Moment::Date(at_ms) => self.versions.iter().rfind(|it| it.modified_ms <= at_ms),
@@ -59,8 +60,13 @@ impl Objects {
         (from, to): (Moment, Moment),
         range: KeyRange<'a>,
     ) -> Result<DiffPage, OperationError> {
-        let mut page = DiffPage::default();
+        let (mut page, mut changed) = (DiffPage::default(), Vec::new());
         let visit = |history: &KeyHistory| {
+            if let Moment::Date(at_ms) = from
+                && (history.versions.last()).is_none_or(|it| it.modified_ms > at_ms)
+            {
+                changed.push((history.clone(), at_ms));
+            }
             let (from, to) = (history.object_at(from), history.object_at(to));
             match change_of(from, to) {
                 Some(kind) => page.changes.push(KeyDifference {
@@ -71,9 +77,15 @@ impl Objects {
                 }),
                 None => page.unchanged += u64::from(from.is_some()),
             }
-            (page.changes.len(), None)
+            (page.changes.len().max(changed.len()), None)
         };
         page.next = self.walk(bucket, range, visit).await?;
+        for (history, at_ms) in changed {
+            let object = self.object(&System, bucket, &history.key);
+            if let Past::Gone(_) = object.past(&history.versions, at_ms).await? {
+                page.unknown.push(history.key.to_string());
+            }
+        }
         Ok(page)
     }
 
@@ -145,7 +157,7 @@ impl Objects {
         let (began, mut after) = (Instant::now(), range.after.map(str::to_owned));
         loop {
             let listed = self
-                .histories(bucket, range.prefix, after.as_deref())
+                .histories(&bucket.with_hidden(), range.prefix, after.as_deref())
                 .await?;
             for history in &listed.keys {
                 if after.as_deref() >= Some(history.key.as_str()) {

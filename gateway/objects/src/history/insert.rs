@@ -70,7 +70,7 @@ impl ObjectHandle<'_> {
         let operation = self.coordinator().operation(None);
         let reserved = self.commit_edit(operation, &WriteCondition::None, |edit| {
             // Reserving the id of a version would hide it. `Insert` finds that nothing was reserved.
-            if is_open(edit.state(), place, id) && edit.version(id)?.is_none() {
+            if is_open(edit.state(), place, id) && edit.kept_version(id)?.is_none() {
                 edit.reserve(id);
             }
             Ok(())

@@ -37,15 +37,20 @@ pub struct HistoryEntry {
 pub struct KeyHistory {
     /// The key.
     pub key: ObjectKey,
-    /// Oldest first; never empty.
+    /// Oldest first; empty only if it has hidden ones.
     pub versions: Vec<HistoryEntry>,
+    /// Those that only snapshots show, if they were asked for with [`Bucket::with_hidden`].
+    pub hidden: Vec<HistoryEntry>,
 }
 
 impl KeyHistory {
     /// The version that a snapshot shows. It may be a delete marker.
     #[must_use]
     pub fn shown_in(&self, snapshot: Generation) -> Option<&HistoryEntry> {
-        self.versions.iter().rfind(|it| it.stamp.precedes(snapshot))
+        let existed = |it: &&HistoryEntry| it.stamp.existed_at(snapshot);
+        let found = self.hidden.iter().filter(existed);
+        let found = found.chain(self.versions.iter().rfind(existed));
+        found.max_by_key(|it| it.position)
     }
 }
 
@@ -80,6 +85,8 @@ impl Objects {
         }
         for history in &mut keys {
             history.versions.reverse();
+            let hidden = history.versions.extract_if(.., |it| it.stamp.is_hidden);
+            history.hidden = hidden.collect();
         }
         Ok(HistoryPage {
             keys,
@@ -133,6 +140,7 @@ impl Objects {
                 _ => keys.push(KeyHistory {
                     key: listed.key,
                     versions: vec![entry],
+                    hidden: Vec::new(),
                 }),
             }
         }

@@ -49,7 +49,7 @@ impl Objects {
         if to.state().await?.head.is_some() {
             return Ok(());
         }
-        let source = from.find(None, true).await?;
+        let source = from.unarchived(from.find(None, true).await?).await?;
         let usage = UsageDelta::of_object(source.head.size);
         to.precheck_quota(usage, async move { Some(usage) }).await?;
         let (mut object, chunks) = to.duplicate_version(from, source).await?;

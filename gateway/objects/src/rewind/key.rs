@@ -14,6 +14,7 @@ use ringfort_ring::register::lock::Lock;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
+use ringfort_types::labels::storage_class;
 use ringfort_types::locks::set_lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
@@ -44,9 +45,8 @@ impl ObjectHandle<'_> {
         snapshot: Option<Generation>,
     ) -> Result<KeyOutcome, OperationError> {
         let versions = &history.versions;
-        let Some(newest) = versions.last() else {
-            return Ok(KeyOutcome::Unchanged);
-        };
+        let newest = versions.last().map(|it| it.position);
+        let current = versions.last().and_then(|it| it.object.as_ref());
         let past = match snapshot {
             Some(snapshot) => Past::Known(history.shown_in(snapshot)),
             None => self.past(versions, request.to_ms).await?,
@@ -56,12 +56,15 @@ impl ObjectHandle<'_> {
             Past::Gone(reason) => return Ok(KeyOutcome::Gone(reason)),
         };
         let source = match then.filter(|it| it.object.is_some()) {
-            Some(then) if then.position == newest.position => return Ok(KeyOutcome::Unchanged),
-            Some(then) => Some(self.find(Some(&then.id), !request.is_preview).await?),
-            None if newest.object.is_none() => return Ok(KeyOutcome::Unchanged),
+            Some(then) if Some(then.position) == newest => return Ok(KeyOutcome::Unchanged),
+            Some(then) => {
+                let found = self.find_at(then.position, !request.is_preview).await?;
+                Some(found.ok_or_else(changed_meanwhile)?)
+            }
+            None if current.is_none() => return Ok(KeyOutcome::Unchanged),
             None => None,
         };
-        if let Some((source, current)) = source.as_ref().zip(newest.object.as_ref())
+        if let Some((source, current)) = source.as_ref().zip(current)
             && source.head.etag == current.etag
             && self
                 .state()
@@ -78,7 +81,7 @@ impl ObjectHandle<'_> {
         };
         let mut modified_ms = None;
         if !request.is_preview {
-            modified_ms = self.add_version(source, newest.position).await?;
+            modified_ms = self.add_version(source, newest).await?;
         }
         Ok(KeyOutcome::Changed {
             change,
@@ -90,10 +93,10 @@ impl ObjectHandle<'_> {
     async fn add_version(
         &self,
         source: Option<ObjectVersion>,
-        after: Ballot,
+        after: Option<Ballot>,
     ) -> Result<Option<u64>, OperationError> {
         let (object, chunks) = match source {
-            Some(source) => Some(self.copy_version(source).await?),
+            Some(source) => Some(self.copy_version(self.unarchived(source).await?).await?),
             None => None,
         }
         .unzip();
@@ -101,10 +104,7 @@ impl ObjectHandle<'_> {
         let outcome = self
             .commit_owned(
                 owner,
-                &mut Rewind {
-                    object,
-                    after: Some(after),
-                },
+                &mut Rewind { object, after },
                 chunks.unwrap_or_default(),
             )
             .await?;
@@ -114,6 +114,18 @@ impl ObjectHandle<'_> {
             }
             Proposed::Refused(_) => None,
         })
+    }
+
+    /// The source of a copy that clients can read at once. The class of a tier would send it straight back there.
+    pub(super) async fn unarchived(
+        &self,
+        mut source: ObjectVersion,
+    ) -> Result<ObjectVersion, OperationError> {
+        let class = storage_class(&source.head.extensions).unwrap_or_default();
+        if self.objects.tier_stores().client(class).await?.is_some() {
+            (source.head.extensions).set_bytes(ExtensionTag::STORAGE_CLASS, None);
+        }
+        Ok(source)
     }
 
     /// Copies the stored bytes, so it needs no key, not even with SSE-C. The lock stays with the source.

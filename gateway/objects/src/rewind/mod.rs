@@ -4,17 +4,22 @@
 //! is gone is named and left alone.
 
 mod clone;
+mod cursor;
 mod key;
-mod past;
+pub(crate) mod past;
 
-use crate::history::KeyHistory;
+use crate::history::{HistoryPage, KeyHistory, Moment};
+use crate::quota::UsageDelta;
 use crate::{ATTEMPTS_MAX, Actor, Objects};
+use cursor::{Pass, RewindCursor};
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use key::KeyOutcome;
-use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
+use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_coordinator::WriteError;
 use ringfort_ring::id::Generation;
+use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
@@ -34,6 +39,7 @@ impl Actor for Rewinder {
 }
 
 const KEYS_AT_ONCE: usize = 16;
+const OVER_QUOTA: &str = "the copies exceed a quota, so the restore changes nothing: raise the quota, or restore a smaller prefix";
 
 impl Objects {
     /// Rewinds the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
@@ -45,25 +51,89 @@ impl Objects {
         budget: Duration,
     ) -> Result<BucketRestorePage, OperationError> {
         self.check_rewind(bucket, request)?;
-        let listed = self
-            .histories(bucket, &request.prefix, request.after.as_deref())
-            .await?;
-        let began = Instant::now();
-        let mut results = stream::iter(0..listed.keys.len())
+        let (snapshot, reader) = (snapshot_of(bucket, request), format!("/{}", request.prefix));
+        let pinned = snapshot.filter(|_| !request.is_preview);
+        if let Some(it) = pinned {
+            self.catalog.pin_snapshot(bucket, it, &reader, true).await?;
+        }
+        let room = self.quotas().fresh_reservation(bucket).await;
+        let fits = |(objects, bytes): (i64, i64)| room.fits(UsageDelta { objects, bytes });
+        let mut cursor =
+            (request.after.as_deref()).map_or_else(RewindCursor::default, RewindCursor::decode);
+        if request.after.is_none() && !request.is_preview && !fits((i64::MAX, i64::MAX)) {
+            cursor.pass = Pass::Check;
+        }
+        let (mut page, is_first) = (BucketRestorePage::default(), cursor.after.is_none());
+        let (all, after) = (bucket.with_hidden(), cursor.after.as_deref());
+        let listed = self.histories(&all, &request.prefix, after).await?;
+        loop {
+            let pass = self.rewind_keys((bucket, request), &listed, budget, &mut cursor, &mut page);
+            pass.await;
+            let is_over = cursor.after.is_none();
+            match cursor.pass {
+                Pass::Check if !fits(cursor.copies) => {
+                    page.fail(format!("{}*", request.prefix), OVER_QUOTA.to_owned(), false);
+                    return Ok(page);
+                }
+                _ if !is_over => {}
+                Pass::Check => cursor.pass = Pass::Copies,
+                Pass::Copies if !request.is_preview && !cursor.lacks_room => {
+                    cursor.pass = Pass::Markers
+                }
+                Pass::Copies | Pass::Markers => break,
+            }
+            // A listing of all keys serves the next pass too.
+            if !(is_first && is_over) {
+                page.next = Some(cursor.encode());
+                return Ok(page);
+            }
+        }
+        if request.is_preview {
+            page.total_bytes = u64::try_from(cursor.copies.1).ok();
+            page.warning = (!fits(cursor.copies)).then(|| OVER_QUOTA.to_owned());
+        } else if let Some(it) = pinned.filter(|_| !cursor.has_failed)
+            && let Err(error) = self.catalog.pin_snapshot(bucket, it, &reader, false).await
+        {
+            tracing::warn!(%error, "cannot unpin a snapshot; it stays for another day");
+        }
+        Ok(page)
+    }
+
+    /// Does the cursor's pass for listed keys. `cursor.after` becomes `None` at the end of the pass.
+    async fn rewind_keys(
+        &self,
+        (bucket, request): (&Bucket, &BucketRestoreRequest),
+        listed: &HistoryPage,
+        budget: Duration,
+        cursor: &mut RewindCursor,
+        page: &mut BucketRestorePage,
+    ) {
+        let then =
+            snapshot_of(bucket, request).map_or(Moment::Date(request.to_ms), Moment::Snapshot);
+        let (mut keys, is_last) = (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
+        keys.retain(|it| request.is_preview || it.object_at(then).is_none() == is_last);
+        let (mut request, began) = (request.clone(), Instant::now());
+        request.is_preview |= cursor.pass == Pass::Check;
+        let results = stream::iter(0..keys.len())
             .take_while(|index| future::ready(*index == 0 || began.elapsed() < budget))
-            .map(|index| {
-                self.rewind_key(bucket, &listed.keys[index], request)
-                    .boxed()
-            })
+            .map(|index| self.rewind_key(bucket, keys[index], &request).boxed())
             .buffered(KEYS_AT_ONCE)
             .boxed();
-        let (mut page, mut histories) = (BucketRestorePage::default(), listed.keys.iter());
-        while let Some(result) = results.next().await
-            && let Some(history) = histories.next()
-        {
+        let results: Vec<_> = results.collect().await;
+        let last = match results.len() < keys.len() {
+            true => keys[..results.len()].last().copied(),
+            false => listed.keys.last().filter(|_| listed.is_truncated),
+        };
+        cursor.after = last.map(|it| it.key.to_string());
+        for (history, result) in keys.iter().zip(results) {
+            if let Ok(KeyOutcome::Changed { change, .. }) = &result {
+                let (objects, bytes) = &mut cursor.copies;
+                *objects = objects.saturating_add(change.version_id.is_some().into());
+                *bytes = bytes.saturating_add_unsigned(change.bytes);
+            }
             let key = history.key.to_string();
-            page.next = (listed.is_truncated || histories.len() > 0).then(|| key.clone());
             match result {
+                _ if cursor.pass == Pass::Check => {}
                 Ok(KeyOutcome::Unchanged) => page.unchanged += 1,
                 Ok(KeyOutcome::Changed {
                     change,
@@ -73,19 +143,15 @@ impl Objects {
                     page.undo_ms = page.undo_ms.into_iter().chain(before_ms).min();
                     page.changes.push(change);
                 }
-                Ok(KeyOutcome::Gone(reason)) => page.failures.push(UnrestoredKey {
-                    key,
-                    reason: reason.to_owned(),
-                    is_version_gone: true,
-                }),
-                Err(error) => page.failures.push(UnrestoredKey {
-                    key,
-                    reason: error.describe(),
-                    is_version_gone: false,
-                }),
+                Ok(KeyOutcome::Gone(reason)) => page.fail(key, reason.to_owned(), true),
+                Err(error) => {
+                    cursor.has_failed = true;
+                    cursor.lacks_room |= matches!(error, OperationError::Write(WriteError::Full))
+                        || matches!(&error, OperationError::Refused(it) if it.code == ErrorCode::QuotaExceeded);
+                    page.fail(key, error.describe(), false);
+                }
             }
         }
-        Ok(page)
     }
 
     /// Goes on if the bucket's settings change, as they may well during an incident.

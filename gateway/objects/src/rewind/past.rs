@@ -6,7 +6,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_types::history_gaps::HistoryGaps;
 
 /// What a key showed at some time.
-pub(super) enum Past<'a> {
+pub(crate) enum Past<'a> {
     /// This object or delete marker, or nothing.
     Known(Option<&'a HistoryEntry>),
     /// A version that no longer exists, or may have. The text tells the operator which.
@@ -20,7 +20,7 @@ const MAY_HAVE_EXPIRED: &str = "a lifecycle rule may have removed the version of
 
 impl ObjectHandle<'_> {
     /// `versions` is the key's history. It was listed before this call, so the key knows of every removal that it shows.
-    pub(super) async fn past<'v>(
+    pub(crate) async fn past<'v>(
         &self,
         versions: &'v [HistoryEntry],
         at_ms: u64,

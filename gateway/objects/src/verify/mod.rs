@@ -190,7 +190,7 @@ impl Scan {
             Depth::Local => SCHEDULED_PAGE,
             _ => usize::MAX,
         };
-        let walk = VersionWalk::new(checker.coordinator, checker.bucket, limit);
+        let walk = VersionWalk::new(checker.coordinator, checker.bucket.with_hidden(), limit);
         let (listed, next) = walk.objects(self.cursor.after.clone()).await?;
         let began = Instant::now();
         for batch in batches(listed) {

@@ -159,10 +159,10 @@ impl VersionChecker<'_> {
         let id = to_check.version.id;
         let mut row = RowKey::object(self.bucket.id, to_check.key.clone());
         let mut state = self.read_state(&row, false).await?;
-        if state.counts_row(id) {
+        if state.keeps_row(id) {
             row.key = to_check.key.row_of(id);
             let older = self.read_state(&row, false).await?;
-            state = state.resolve_row(id, Some(older)).unwrap_or_default();
+            state = state.resolve_kept_row(id, Some(older)).unwrap_or_default();
         }
         let is_there = holds(&state, to_check);
         Ok(state.head.filter(|_| is_there).map(|head| VersionLocation {

@@ -129,6 +129,14 @@ impl Replicator {
         found.filter_map(Result::transpose).collect()
     }
 
+    /// The time before which a copy lacks no write of its source, if that is known.
+    #[boxed]
+    pub async fn complete_before_ms(&self, bucket: &Bucket) -> Option<u64> {
+        let record = bucket.is_copy().then(|| self.role_record(bucket))?.await;
+        let record = record.inspect_err(|error| tracing::warn!(%error, "cannot read a role"));
+        Some(record.ok()?.coverage.filter(|it| !it.is_partial)?.before_ms)
+    }
+
     pub(super) async fn role_record(
         &self,
         bucket: &Bucket,

@@ -287,10 +287,7 @@ impl KeyTask<'_> {
     #[boxed]
     async fn discard(&self, version: &HistoryEntry) -> Result<Option<String>, ReplicationError> {
         let object = self.object();
-        match object
-            .delete(Some(&version.id), &WriteCondition::None, false)
-            .await
-        {
+        match object.erase(&version.id, &WriteCondition::None).await {
             Ok(_) => Ok(None),
             Err(OperationError::Refused(error)) => Ok(Some(error.message.into_owned())),
             Err(error) => Err(error.into()),

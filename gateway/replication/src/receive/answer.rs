@@ -70,7 +70,7 @@ pub async fn receive(
         Message::Remove(id, etag) => {
             let id = VersionId::parse(&id)?;
             let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
-            match object.delete(Some(&id), &condition, false).await {
+            match object.erase(&id, &condition).await {
                 Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => {}
                 outcome => drop(outcome?),
             }

@@ -43,7 +43,11 @@ impl TierScan {
             is_open && client.accounts.includes(&bucket.owner)
         };
         if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
-            let walk = VersionWalk::new(self.tiers.coordinator(), bucket.reference, PAGE);
+            let walk = VersionWalk::new(
+                self.tiers.coordinator(),
+                bucket.reference.with_hidden(),
+                PAGE,
+            );
             let takes = takes(&bucket);
             let (listed, next) = walk.objects(after).await?;
             let checks: Vec<_> = listed
@@ -74,11 +78,8 @@ impl TierScan {
         let tiers = &self.tiers;
         let object = self.tiers.objects.object(&System, bucket, &listed.key);
         let era = tiers.era()?;
-        let read =
-            tiers
-                .coordinator()
-                .read_version(bucket.reference, &listed.key, listed.version.id);
-        let Some(head) = read.await?.and_then(|state| state.head) else {
+        let found = object.find_at(listed.version.id, false).await?;
+        let Some(head) = found.map(|it| it.head) else {
             return Ok(());
         };
         match head.tiered() {

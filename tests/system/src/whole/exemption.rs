@@ -64,10 +64,7 @@ exemptions! {
     FeedGapAfterRecovery: FeedComplete, Design, "a recovery starts a new log, and has told the consumer of the gap";
 
     // Snapshots
-    ScheduleKeepsMarkers: RulesWork, KnownFault, "each scheduled snapshot holds a lone delete marker again, so it never expires";
-    SchedulePrunesRewindSource: RewindMatches, KnownFault, "a schedule deletes the snapshot that a restore is reading";
-    RewindHidesWithoutRoom: RewindMatches, KnownFault, "a restore whose copies exceed the quota still writes its delete markers";
-    RewindStaysArchived: RewindMatches, KnownFault, "a version that moved to a tier after it was replaced comes back archived";
+    SourcePrunedAtOldLevel: RewindMatches, Design, "below level 5, a schedule deletes the snapshot that a restore is reading";
     RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
@@ -81,8 +78,8 @@ exemptions! {
     TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 
     // Two sites
-    SnapshotBlocksDeletion: FollowerMirrors, KnownFault, "a follower's snapshot refuses the leader's deletion, and so blocks a switch";
-    SnapshotBlocksDiscard: SwitchWorks, KnownFault, "a deposed site cannot discard a version that a snapshot holds";
+    DeletionHeldAtOldLevel: FollowerMirrors, Design, "below level 5, a follower's snapshot refuses the leader's deletion, and so blocks a switch";
+    DiscardHeldAtOldLevel: SwitchWorks, Design, "below level 5, a deposed site cannot discard a version that a snapshot holds";
     LockBlocksDeletion: FollowerMirrors, Design, "a deletion lifts no lock at the follower";
     OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";

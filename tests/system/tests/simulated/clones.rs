@@ -11,7 +11,7 @@ use ringfort_admin_api::clone::{
 use ringfort_admin_api::doctor::diagnose;
 use ringfort_admin_api::message::GetStatus;
 use ringfort_admin_api::quota::{PutAccountQuota, QuotaInfo};
-use ringfort_catalog::Snapshot;
+use ringfort_catalog::{Snapshot, SnapshotSchedule};
 use ringfort_tests::whole::stores::tier_store::Behaviour;
 
 const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",
@@ -20,7 +20,7 @@ const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow
 impl Store {
     async fn take_snapshot(&self) -> Snapshot {
         let (gateway, bucket) = (self.gateway(), self.bucket().await);
-        let taken = gateway.catalog().create_snapshot(&bucket, "then", false);
+        let taken = gateway.catalog().create_snapshot(&bucket, "then", true);
         taken.await.unwrap()
     }
 
@@ -135,6 +135,38 @@ fn a_clone_is_closed_until_it_is_complete_and_outlasts_restarts() {
         pass_seconds(1).await;
         let listed = store.cluster.admin(1).call(GetClones {}).await;
         assert_eq!(listed.unwrap().clones, []);
+    });
+}
+
+#[test]
+fn a_clone_keeps_its_source_and_has_readable_objects() {
+    on_store(LONG_DAY_S, async |store| {
+        store.start_waiting_clone().await;
+        let (gateway, bucket) = (store.gateway(), store.bucket().await);
+        let (catalog, schedule) = (
+            gateway.catalog(),
+            SnapshotSchedule {
+                every_seconds: 86_400,
+                keep: 1,
+            },
+        );
+        catalog
+            .create_snapshot(&bucket, "later", true)
+            .await
+            .unwrap();
+        catalog
+            .set_snapshot_schedule(&bucket, Some(schedule))
+            .await
+            .unwrap();
+        assert_eq!(catalog.prune_snapshot(&bucket).await, Ok(None));
+        store.remote.behave(Behaviour::Works);
+        assert_eq!(store.await_clone().await.state, CloneState::Done);
+        let copy = store.send("HEAD /branch/b", &[], "").await;
+        assert_eq!(copy.header("x-amz-storage-class"), None);
+        until("the pin's end", async || {
+            catalog.prune_snapshot(&bucket).await.unwrap().is_some()
+        })
+        .await;
     });
 }
 

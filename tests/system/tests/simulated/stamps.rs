@@ -2,6 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod hidden;
+mod rewinds;
+
+pub(crate) use hidden::erase;
+
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use http::{Method, StatusCode};
@@ -17,8 +22,9 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_tests::clients::client::{Answer, Client, Request, create_bucket};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
@@ -34,7 +40,11 @@ struct Store {
 
 /// The bucket is versioned, and `old` has a null version from before that.
 fn on_store(test: impl AsyncFnOnce(&Store) + Send + 'static) {
-    on_cluster(1, async move |cluster| {
+    on_store_with(Settings::calm(), test);
+}
+
+fn on_store_with(settings: Settings, test: impl AsyncFnOnce(&Store) + Send + 'static) {
+    on_cluster_with(1, settings, async move |cluster| {
         crate::lifecycle::set_day(&cluster, Duration::from_secs(1));
         create_bucket(&cluster.clients(1), "bucket").await.unwrap();
         let gateway = cluster.gateways.running(0).unwrap();
@@ -311,6 +321,13 @@ fn writes_in_flight_succeed_while_snapshots_are_taken() {
         let writing = async {
             for number in 0..12 {
                 store.put(&format!("k{number}"), "1").await;
+                let tags = format!(
+                    "<Tagging><TagSet><Tag><Key>n</Key><Value>{number}</Value></Tag></TagSet></Tagging>"
+                );
+                let tagged = store
+                    .send(Method::PUT, "old", &[("tagging", "")], &tags)
+                    .await;
+                assert_eq!(tagged.status(), StatusCode::OK);
             }
         };
         // Most writes are between their two rounds when a generation begins.

@@ -146,6 +146,8 @@ pub(super) fn clone<'a>(status: &'a mut ClusterStatus, state: &str) -> &'a mut C
 pub(super) fn snapshots(status: &mut ClusterStatus) -> &mut SnapshotList {
     let list = SnapshotList {
         snapshots: vec![SnapshotInfo {
+            is_of_copy: false,
+            complete_before_ms: None,
             name: "first".to_owned(),
             alias: String::new(),
             created_ms: 0,

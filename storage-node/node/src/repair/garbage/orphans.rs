@@ -136,7 +136,7 @@ impl Pass<'_> {
         let count = VERSIONS_NEAR.min(self.collector.coordinator.scan_page());
         let exists = |row: &KeyState| {
             let version = row.versions().newest;
-            version.is_some_and(|version| key.counts_row(version.id))
+            version.is_some_and(|version| key.keeps_row(version.id))
         };
         let rows = self.disk.own_versions(owner, count);
         rows.iter()

@@ -42,6 +42,7 @@ const BUCKET: BucketRef = BucketRef {
     shard_count: 4,
     partition: None,
     latest_snapshot: None,
+    sees_hidden: false,
 };
 
 /// Disks by index and the epochs at which they joined.

@@ -58,7 +58,7 @@ impl Proposal {
                 self.rows.push((removed, Value::default()));
             }
         }
-        next.overrides.prune(&next.versions);
+        next.overrides.prune(|id| next.versions.counts_row(id));
         next.operations = seen.operations.clone();
         next.operations.push(OperationRecord {
             id: if self.is_in_place { [0; 16] } else { id },

@@ -11,15 +11,10 @@ use crate::whole::feature::Feature;
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
-use crate::whole::settings::LIFECYCLE_DAY;
 use ringfort_admin_api::replication::GetLinks;
-use ringfort_admin_api::snapshot::GetSnapshots;
 use ringfort_ring::id::Era;
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// A marker is due within two days, and the rules run once a day.
-const MARKER_GOES_WITHIN_S: u64 = 3 * LIFECYCLE_DAY.as_secs();
 
 /// Every version that no lock protects must expire, and every cold one must get the tier's class.
 pub(super) async fn check(run: Run<'_>, report: &mut Report) {
@@ -90,23 +85,11 @@ async fn awaits_operator(run: Run<'_>, bucket: &str) -> Result<bool, String> {
 
 async fn await_no_lone_marker(run: Run<'_>) -> Result<(), String> {
     let mut markers = list(run, MAIN).await?;
-    for waited_s in 0..WITHIN_S {
+    for _ in 0..WITHIN_S {
         let listed = list(run, MAIN).await?;
         markers.retain(|it| is_lone_marker(it, &listed));
-        let Some(newest_ms) = markers.iter().map(|it| it.modified_ms).max() else {
+        if markers.is_empty() {
             return Ok(());
-        };
-        if waited_s >= MARKER_GOES_WITHIN_S {
-            let request = || GetSnapshots {
-                name: MAIN.to_owned(),
-            };
-            let snapshots = Admins::of(run.cluster).insist(request).await?.snapshots;
-            let are_held = snapshots
-                .iter()
-                .any(|it| it.is_scheduled && it.created_ms > newest_ms);
-            if are_held && Exemption::ScheduleKeepsMarkers.excuses() {
-                return Ok(());
-            }
         }
         sleep(Duration::from_secs(1)).await;
     }

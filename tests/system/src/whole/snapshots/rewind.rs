@@ -39,7 +39,7 @@ impl Pass {
     pub(super) fn check_room(&self) -> Result<(), String> {
         let lacks_room = self.failures.iter().any(|it| it.reason.contains("quota"));
         let has_hidden = self.changes.iter().any(|it| it.version_id.is_none());
-        if lacks_room && has_hidden && !Exemption::RewindHidesWithoutRoom.excuses() {
+        if lacks_room && has_hidden {
             return Err(format!("a restore without room hides objects: {self:?}"));
         }
         Ok(())
@@ -144,10 +144,8 @@ impl<'a> Rewind<'a> {
             .iter()
             .find(|(key, it)| key.starts_with(THINNED) && it.is_archived);
         match archived {
-            Some((key, _)) if !Exemption::RewindStaysArchived.excuses() => {
-                Err(format!("{key} has come back archived"))
-            }
-            _ => Ok(()),
+            Some((key, _)) => Err(format!("{key} has come back archived")),
+            None => Ok(()),
         }
     }
 }
@@ -161,7 +159,9 @@ pub(super) async fn check(run: Run<'_>, admins: &Admins) -> Result<(), String> {
         let mut rewind = insist(async || to_oldest(run, admins, prefix, true).await).await?;
         if rewind.finish(admins, pause).await? {
             rewind.compare().await?;
-        } else if rewind.has_begun && !Exemption::SchedulePrunesRewindSource.excuses() {
+        } else if rewind.has_begun
+            && !(run.settings.final_level().0 < 5 && Exemption::SourcePrunedAtOldLevel.excuses())
+        {
             return Err(format!(
                 "the schedule has deleted the source of {:?}",
                 rewind.request

@@ -220,23 +220,19 @@ fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
             gateway.catalog(),
             gateway.catalog().require_bucket("bucket").await.unwrap(),
         );
-        let snapshot = catalog
+        catalog
             .create_snapshot(&bucket, "one", false)
             .await
             .unwrap();
         here.send(&format!("DELETE /bucket/key?versionId={id}"), "")
             .await;
-        here.until(|it| it.parked_keys == 1).await;
+        crate::tiers::until("the deletion", async || {
+            there.read("key").await == "NoSuchKey"
+        })
+        .await;
         let read = there
             .send_with("GET /bucket--one-s3alias/key", &[], "")
             .await;
         assert_eq!(read.body, "kept");
-        catalog
-            .delete_snapshot(&bucket, snapshot.generation)
-            .await
-            .unwrap();
-        here.act(LinkAction::Retry).await;
-        here.until(|it| it.parked_keys == 0).await;
-        assert_eq!(there.read("key").await, "NoSuchKey");
     });
 }

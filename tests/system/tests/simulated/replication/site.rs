@@ -340,6 +340,61 @@ fn only_the_leader_prunes() {
 }
 
 #[test]
+fn the_sites_schedule_covers_a_new_bucket_and_outlasts_its_deletion() {
+    on_pair(async |here, there| {
+        let (gateway, admin) = (there.gateway(), there.cluster.admin(0));
+        let schedule = ringfort_catalog::SnapshotSchedule {
+            every_seconds: 10,
+            keep: 2,
+        };
+        for site in [&here, &there] {
+            site.gateway()
+                .catalog()
+                .set_pair_schedule(Some(schedule))
+                .await
+                .unwrap();
+        }
+        here.send("PUT /later", "").await;
+        here.sync().await;
+        let id = here.send("PUT /later/key", "body").await;
+        let written_ms = gateway.coordinator().environment().now_ms();
+        let list = async || {
+            admin
+                .call(GetSnapshots {
+                    name: "later".to_owned(),
+                })
+                .await
+                .unwrap()
+        };
+        eventually("a complete snapshot", async || {
+            list()
+                .await
+                .snapshots
+                .pop()
+                .is_some_and(|it| it.complete_before_ms > Some(written_ms))
+        })
+        .await;
+        here.send(&format!("DELETE /later/key?versionId={id}"), "")
+            .await;
+        here.send("DELETE /later", "").await;
+        here.sync().await;
+        let left = list().await;
+        pass_seconds(25).await;
+        assert_eq!(
+            (left.schedule, &list().await.snapshots[0].name),
+            (None, &left.snapshots[0].name)
+        );
+        let bucket = gateway.catalog().require_bucket("later").await.unwrap();
+        let view = bucket.at_snapshot(bucket.snapshots.list.last().unwrap());
+        let key = ringfort_types::id::ObjectKey::parse("key").unwrap();
+        let object = gateway
+            .objects()
+            .object(&ringfort_objects::System, &view, &key);
+        assert_eq!(object.find(None, false).await.unwrap().head.size, 4);
+    });
+}
+
+#[test]
 fn each_site_has_its_own_snapshots_and_schedule() {
     on_pair(async |here, there| {
         let name = || "bucket".to_owned();

@@ -200,7 +200,7 @@ fn an_alias_needs_the_rights_for_older_versions_and_escapes_no_denial() {
             root.set_policy(&user, &policy).await;
             assert_eq!(statuses(&user, &alias).await, wanted, "{policy:?}");
         }
-        let public = json!({"Statement": {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:ListBucket"],
+        let public = json!({"Statement": {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:GetObjectVersion", "s3:ListBucket"],
             "Resource": [format!("arn:aws:s3:::{BUCKET}"), format!("arn:aws:s3:::{BUCKET}/*")]}});
         root.must(request(&format!("PUT /{BUCKET}?policy")).body(&public.to_string()))
             .await;

@@ -270,16 +270,21 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
 #[test]
 fn a_version_that_only_a_snapshot_shows_is_rewritten_and_uses_its_key() {
     on_store(async |store| {
-        store.put(CHUNKED).await;
+        let id = store.put(CHUNKED).await;
         store
             .catalog
             .create_snapshot(&store.bucket, "one", false)
             .await
             .unwrap();
-        store.send(Method::DELETE, KEY, &[], "").await;
+        let marker = store.send(Method::DELETE, KEY, &[], "").await;
+        let marker = marker.header("x-amz-version-id").unwrap();
         let alias = "/bucket--one-s3alias";
         let listing = store.send(Method::GET, alias, &[], "").await.body;
-        for (action, generation) in [(RewriteAction::Encrypt, 1), (RewriteAction::Rewrap, 2)] {
+        for (action, generation) in [
+            (RewriteAction::Encrypt, 1),
+            (RewriteAction::Rewrap, 2),
+            (RewriteAction::Reencrypt, 3),
+        ] {
             store.start(action).await;
             assert_eq!(store.await_end().await.rewritten, 1);
             assert_eq!(store.usage().await, [(Some(generation), 1, 0)]);
@@ -289,6 +294,10 @@ fn a_version_that_only_a_snapshot_shows_is_rewritten_and_uses_its_key() {
             assert!(read.body == body(CHUNKED));
             let kms = store.catalog.kms();
             kms.rotate(&KeyName::master(), None, false).await.unwrap();
+            // From here on it is hidden.
+            for id in [marker, id.as_str()] {
+                crate::stamps::erase(&store.objects, "k", id).await.unwrap();
+            }
         }
         assert_eq!(store.send(Method::GET, alias, &[], "").await.body, listing);
     });

@@ -316,9 +316,11 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
         Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
             .await
             .unwrap();
-        until("two new bodies", async || {
+        let current = store.send("HEAD /bucket/k", &[], "").await;
+        assert_eq!(current.header("x-amz-storage-class"), None);
+        until("a new body", async || {
             let keys = store.remote.keys();
-            keys.len() == 2 && !keys.contains(&first)
+            keys.len() == 1 && !keys.contains(&first)
         })
         .await;
         store.check(&version).await;
@@ -514,5 +516,33 @@ fn a_snapshot_keeps_a_body_that_moves_to_a_tier() {
             .await
             .unwrap();
         store.await_empty_tier().await;
+    });
+}
+
+#[test]
+fn a_hidden_body_stays_in_its_tier_until_a_drain_and_a_locked_one_is_not_hidden() {
+    on_store(LONG_DAY_S, async |store| {
+        let version = store.put_in_tier("k", CHUNKED).await;
+        let locked = store
+            .put("locked", 1, &[("x-amz-object-lock-legal-hold", "ON")])
+            .await;
+        let (gateway, bucket) = (store.gateway(), store.bucket().await);
+        gateway
+            .catalog()
+            .create_snapshot(&bucket, "one", false)
+            .await
+            .unwrap();
+        store.put("locked", 2, &[]).await;
+        let erase =
+            async |it: &Version| crate::stamps::erase(gateway.objects(), &it.key, &it.id).await;
+        erase(&version).await.unwrap();
+        assert!(erase(&locked).await.unwrap_err().contains("object lock"));
+        store.scan().await;
+        pass_seconds(10).await;
+        assert_eq!(store.remote.keys().len(), 1);
+        store.tiers().set_draining(TIER, true).await.unwrap();
+        store.await_empty_tier().await;
+        let read = store.send("GET /bucket--one-s3alias/k", &[], "").await;
+        assert!(read.body == body(version.len));
     });
 }

@@ -117,9 +117,8 @@ impl Mirror<'_> {
                 && held_keys.insert(change.key.clone())
                 && !why.contains(BY_LOCK)
             {
-                let cause = why
-                    .contains(BY_SNAPSHOT)
-                    .then_some(Exemption::SnapshotBlocksDiscard);
+                let cause = (why.contains(BY_SNAPSHOT) && self.run.settings.final_level().0 < 5)
+                    .then_some(Exemption::DiscardHeldAtOldLevel);
                 self.fail(
                     Promise::SwitchWorks,
                     cause,

@@ -106,8 +106,8 @@ impl Mirror<'_> {
     /// Returns whether the key's obstacle is gone.
     async fn mend(&mut self, failing: &ParkedKeyInfo) -> Result<bool, String> {
         let says = |text: &str| failing.error.contains(text);
-        if says(BY_SNAPSHOT) {
-            self.excuse(Exemption::SnapshotBlocksDeletion, format!("{failing:?}"));
+        if says(BY_SNAPSHOT) && self.run.settings.final_level().0 < 5 {
+            self.excuse(Exemption::DeletionHeldAtOldLevel, format!("{failing:?}"));
             drop_snapshots(self.follower()).await?;
         } else if says(BY_LOCK) && self.has(Feature::Locks) {
             self.excuse(Exemption::LockBlocksDeletion, format!("{failing:?}"));

@@ -1,0 +1,118 @@
+//! Changes a bucket's [`SnapshotNotes`](crate::SnapshotNotes). No request depends on them, so the generation stays.
+#![allow(clippy::missing_errors_doc, reason = "as `Catalog::set_setting`")]
+
+use crate::record::BucketRecord;
+use crate::{Bucket, Catalog, CatalogError, SnapshotError, SnapshotSchedule, Snapshots};
+use ringfort_ring::id::Generation;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
+
+/// A pin lapses this long after its last renewal.
+pub(super) const PIN_MS: u64 = 86_400_000 + RENEW_MS;
+const RENEW_MS: u64 = 600_000;
+const PAIR_SCHEDULE: &str = "site/schedule";
+
+impl Catalog {
+    /// Whether versions of the bucket may be hidden. If so, it first makes sure that lifecycle passes will free them.
+    #[boxed]
+    pub async fn admit_hidden(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        let admit = |it: &mut Snapshots| {
+            it.notes.has_hidden |= !it.list.is_empty();
+            it.notes.has_hidden
+        };
+        self.note(bucket, admit).await
+    }
+
+    /// Keeps the schedule from deleting a snapshot for a day, or ends that. `reader` names a restore or a clone.
+    #[boxed]
+    pub async fn pin_snapshot(
+        &self,
+        bucket: &Bucket,
+        snapshot: Generation,
+        reader: &str,
+        is_pinned: bool,
+    ) -> Result<(), CatalogError> {
+        let now_ms = self.coordinator.environment().now_ms();
+        let pin = (snapshot, *blake3::hash(reader.as_bytes()).as_bytes());
+        let change = |it: &mut Snapshots| {
+            let earlier = it.notes.pins.remove(&pin);
+            if is_pinned && it.at(snapshot).is_some_and(|it| it.is_scheduled) {
+                let recent = earlier.filter(|at_ms| at_ms.abs_diff(now_ms) < RENEW_MS);
+                it.notes.pins.insert(pin, recent.unwrap_or(now_ms));
+            }
+        };
+        self.note(bucket, change).await
+    }
+
+    /// Records before when a copy's snapshot lacks no replica. The time must have been read before the snapshot was taken.
+    #[boxed]
+    pub async fn note_complete(
+        &self,
+        bucket: &Bucket,
+        snapshot: Generation,
+        before_ms: Option<u64>,
+    ) -> Result<(), CatalogError> {
+        let change = |it: &mut Snapshots| {
+            (it.notes.of_copy.entry(snapshot)).and_modify(|it| *it = before_ms);
+        };
+        match before_ms {
+            Some(_) => self.note(bucket, change).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The schedule of all buckets that follow the paired site.
+    #[boxed]
+    pub async fn pair_schedule(&self) -> Result<Option<SnapshotSchedule>, CatalogError> {
+        self.replication_record(PAIR_SCHEDULE).await
+    }
+
+    /// Sets or ends it. Its snapshots stay.
+    #[boxed]
+    pub async fn set_pair_schedule(
+        &self,
+        schedule: Option<SnapshotSchedule>,
+    ) -> Result<(), CatalogError> {
+        if schedule.is_some() {
+            self.require(ExtensionTag::SNAPSHOT_NOTES, "a site's schedule")?;
+        }
+        let set = |slot: &mut Option<SnapshotSchedule>| *slot = schedule;
+        self.update_replication_record(PAIR_SCHEDULE, set).await
+    }
+
+    /// Gives a bucket the site's schedule if it follows the paired site, and otherwise takes it away.
+    #[boxed]
+    pub async fn apply_site_schedule(
+        &self,
+        bucket: &Bucket,
+        schedule: Option<SnapshotSchedule>,
+    ) -> Result<(), CatalogError> {
+        let wanted = schedule.filter(|_| bucket.follows_site());
+        if bucket.snapshots.notes.site_schedule != wanted {
+            self.note(bucket, |it| it.notes.site_schedule = wanted)
+                .await?;
+        }
+        if wanted.is_some() {
+            self.add_schedule_job(&bucket.name).await?;
+            self.set_versioning(bucket, Versioning::Enabled).await?;
+        }
+        Ok(())
+    }
+
+    /// Does nothing below feature level 5.
+    async fn note<T: Default + Send>(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut Snapshots) -> T + Sync,
+    ) -> Result<T, CatalogError> {
+        if !self.supports(ExtensionTag::SNAPSHOT_NOTES) {
+            return Ok(T::default());
+        }
+        let noted = self.change_snapshots(bucket, BucketRecord::clone, |_, it| Ok(change(it)));
+        noted.await.map_err(|error| match error {
+            SnapshotError::Catalog(error) => error,
+            refusal => CatalogError::Invalid(refusal.to_string()),
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! Takes a version out of a bucket although a snapshot holds it, and frees it once none does (docs/internals/design/snapshots.md).
+
+use crate::{DeleteResult, ObjectHandle};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Edited, IfHeld, Missing, VersionEdit};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::names::VersionId;
+use ringfort_wire::task::boxed;
+
+impl ObjectHandle<'_> {
+    /// Removes a version, or hides it if only a snapshot forbids that. No client's request may lead here.
+    #[boxed]
+    pub async fn erase(
+        &self,
+        id: &VersionId,
+        condition: &WriteCondition,
+    ) -> Result<DeleteResult, OperationError> {
+        if !self.bucket.snapshots.notes.has_hidden {
+            let deleted = self.delete(Some(id), condition, false).await;
+            let is_held = matches!(&deleted, Err(OperationError::Refused(it)) if it.code == ErrorCode::AccessDenied);
+            if !is_held || !self.objects.catalog.admit_hidden(self.bucket).await? {
+                return deleted;
+            }
+        }
+        let removing = self.remove_one(id, condition, (false, IfHeld::Hide), None);
+        removing.await
+    }
+
+    /// Frees the hidden versions that no snapshot or recovery holds. Returns their sizes.
+    #[boxed]
+    pub async fn free_hidden(&self) -> Result<Vec<u64>, OperationError> {
+        let mut freed = Vec::new();
+        while !self.state().await?.hidden().is_empty() {
+            let operation = self.coordinator().operation(None);
+            let edit = self.commit_edit(operation, &WriteCondition::None, |it| self.free_some(it));
+            match edit.await? {
+                Edited::Done(sizes) if !sizes.is_empty() => freed.extend(sizes),
+                Edited::Done(_) | Edited::Repeated(_) => break,
+            }
+        }
+        Ok(freed)
+    }
+
+    pub(crate) fn free_some(&self, edit: &mut VersionEdit<'_>) -> Result<Vec<u64>, Missing> {
+        let (hidden, snapshots) = (edit.state().hidden(), &self.bucket.snapshots);
+        let mut ids = Vec::from_iter(hidden.ids());
+        ids.retain(|id| (hidden.stamp(*id)).is_some_and(|it| !snapshots.prevent_expiry(it)));
+        ids.truncate(edit.removals_max());
+        edit.prefetch(ids.iter().copied())?;
+        let freed = ids.iter().filter_map(|id| edit.free(*id).transpose());
+        freed.collect()
+    }
+}
