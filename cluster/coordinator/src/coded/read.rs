@@ -187,7 +187,7 @@ impl Coordinator {
     }
 }
 
-pub(super) fn piece_id(chunk: ChunkId, held: Held) -> ChunkId {
+pub(crate) fn piece_id(chunk: ChunkId, held: Held) -> ChunkId {
     match (PieceId::parse(chunk.0), held) {
         (Some(id), Held::Fragment(index)) => ChunkId(id.fragment(index).to_bytes()),
         _ => chunk,
