@@ -240,7 +240,10 @@ impl Cluster {
     }
 
     /// Starts the nodes that do not run.
-    pub(super) fn start_nodes(&self) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// Why a node did not start.
+    pub fn start_nodes(&self) -> Result<(), String> {
         let mut stopped = self
             .machines
             .iter()
