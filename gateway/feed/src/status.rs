@@ -83,9 +83,13 @@ impl Feeds {
         let (first, end) = (log.first().await?, log.end(known).await?);
         let mut subscriptions = Vec::new();
         for (subscription, progress) in bucket.feed.subscriptions.iter().zip(cursors) {
-            let mut status = self
-                .look_ahead(&log, bucket, &subscription.name, &progress)
-                .await?;
+            let name = &subscription.name;
+            let mut status = self.status_behind(bucket, name, &progress);
+            if progress.next == end {
+                (status.lag_ms, status.backlog_batches) = (0, 0);
+            } else {
+                status = self.look_ahead(&log, bucket, name, &progress).await?;
+            }
             if status.backlog_batches == 0 {
                 // The stored time may come from a clock that was ahead.
                 status.delivered_before_ms =
