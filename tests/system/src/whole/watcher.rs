@@ -17,6 +17,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const PAUSE: Duration = Duration::from_secs(4);
+/// At rest, each gateway reports twice within this time.
+const TWO_ROUNDS: Duration = Duration::from_millis(2_100);
 
 #[derive(Default)]
 pub(super) struct Watcher(RefCell<Vec<TracedRequest>>);
@@ -72,7 +74,7 @@ impl Watcher {
             missing.extend(answer.header("x-amz-request-id").map(str::to_owned));
             seen.extend(next().await?.requests);
         }
-        sleep(PAUSE).await;
+        sleep(TWO_ROUNDS).await;
         seen.extend(next().await?.requests);
         let mut ids = BTreeSet::new();
         for request in seen.iter().filter(|it| it.status > 0) {
