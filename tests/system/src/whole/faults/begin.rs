@@ -1,0 +1,253 @@
+//! How each kind of fault begins.
+
+use super::{End, Faults, OLD_MS};
+use crate::whole::damage::Written;
+use crate::whole::fault::Fault;
+use crate::whole::index_folder::IndexCopy;
+use crate::whole::mutation::Mutation;
+use crate::whole::network::{Weather, short};
+use crate::whole::settings::DISK_BYTES;
+use ringfort_ring::change::LayoutChange;
+use std::time::Duration;
+
+impl Faults<'_> {
+    pub(super) async fn begin(&mut self) {
+        let mut faults = self.settings.faults.clone();
+        faults.retain(|fault| !fault.is_staged());
+        if faults.is_empty() {
+            return;
+        }
+        let fault = self.random.pick(&faults);
+        if matches!(fault, Fault::Moved | Fault::AllMoved | Fault::Reinstalled)
+            && !self.cluster.has_settled()
+        {
+            return;
+        }
+        let mut machine = self.random.index(self.cluster.machines.len());
+        if fault.destroys() {
+            machine = self.damage.victim(self.cluster, machine).await;
+        }
+        let short_ms = self.random.between(20, 1_500);
+        let long_ms = self.random.between(200, 9_000);
+        let node = self.cluster.machines[machine].lock().id;
+        let number = self.count.to_be_bytes();
+        let trace = &self.cluster.world.trace;
+        trace.note("fault", &[&number], || format!("{fault:?} {}", short(node)));
+        *self.happened.entry(fault).or_default() += 1;
+        // Not in the moment in which they forget: there would be nothing to be forgotten.
+        if self.cluster.lie == Some(Mutation::DisksThatForget) && fault != Fault::Blackout {
+            for machine in &self.cluster.machines {
+                machine.lock().remember();
+            }
+        }
+        match fault {
+            Fault::Cut => {
+                let (one, other) = (self.any_process(), self.any_process());
+                let network = &self.cluster.world.network;
+                network.cut(one, other);
+                if self.random.chance(500) {
+                    network.cut(other, one);
+                }
+                self.later(long_ms, End::Links);
+            }
+            Fault::Isolated => {
+                for other in self.processes() {
+                    self.cluster.world.network.cut(node, other);
+                    self.cluster.world.network.cut(other, node);
+                }
+                self.later(long_ms, End::Links);
+            }
+            Fault::Storm => {
+                let weather = Weather {
+                    late_permille: self.random.between(50, 500),
+                    late_max_ms: self.random.pick(&[20, 200, 2_000]),
+                    lost_permille: self.random.pick(&[0, 10, 50, 200]),
+                };
+                self.cluster.world.network.set_weather(weather);
+                self.later(long_ms, End::Weather);
+            }
+            Fault::PowerLoss | Fault::Killed => {
+                self.crash(machine, fault == Fault::PowerLoss);
+                let wait_ms = self.random.pick(&[short_ms, long_ms]);
+                self.later(wait_ms, End::Start(machine));
+            }
+            Fault::TornWrite => {
+                let after = self.random.between(1, 12);
+                self.cluster.machines[machine]
+                    .lock()
+                    .disk
+                    .platter
+                    .crash_after(after);
+                self.later(short_ms, End::Torn(machine));
+            }
+            Fault::Blackout => {
+                for machine in 0..self.cluster.machines.len() {
+                    self.crash(machine, true);
+                    if self.cluster.lie == Some(Mutation::DisksThatForget) {
+                        self.cluster.machines[machine].lock().forget();
+                    }
+                    let spread_ms = self.random.between(0, 500);
+                    self.later(short_ms + spread_ms, End::Start(machine));
+                }
+            }
+            Fault::Moved | Fault::Reinstalled => {
+                if fault == Fault::Reinstalled {
+                    self.cluster.reinstall(machine);
+                }
+                if fault == Fault::Moved || self.random.chance(300) {
+                    self.cluster.move_one(machine);
+                }
+                let wait_ms = self.random.pick(&[short_ms, short_ms, long_ms]);
+                self.later(wait_ms, End::Start(machine));
+            }
+            Fault::AllMoved => {
+                self.cluster.move_all();
+                for machine in 0..self.cluster.machines.len() {
+                    let wait_ms = self.random.between(20, 1_500);
+                    self.later(wait_ms, End::Start(machine));
+                }
+            }
+            Fault::GatewayKilled => {
+                let gateway = self.random.index(self.cluster.gateways.0.len());
+                self.cluster.gateways.0[gateway].lock().crash();
+                self.later(short_ms, End::Gateway(gateway));
+            }
+            Fault::SlowDisk | Fault::FullDisk | Fault::FullAndSlow => {
+                let disk = self.cluster.machines[machine].lock().disk.clone();
+                if fault != Fault::FullDisk {
+                    disk.set_sync_max_ms(Some(self.random.pick(&[30, 150, 800])));
+                }
+                if fault != Fault::SlowDisk {
+                    let capacity = disk.platter.used_bytes() + 100_000;
+                    disk.platter.set_capacity(Some(capacity));
+                }
+                self.later(long_ms, End::Disk(machine));
+            }
+            Fault::AllDisksFull => {
+                for machine in 0..self.cluster.machines.len() {
+                    let platter = self.cluster.machines[machine].lock().disk.platter.clone();
+                    platter.set_capacity(Some(platter.used_bytes() + self.settings.reserve_bytes));
+                    self.later(2 * short_ms, End::Disk(machine));
+                }
+            }
+            Fault::HungDisk => {
+                self.cluster.machines[machine].lock().disk.set_hung(true);
+                self.later(long_ms, End::Disk(machine));
+            }
+            Fault::FailedCheckpoint => {
+                let is_copied = self.random.chance(500);
+                let wait = Duration::from_millis(self.random.between(0, 100));
+                let mut there = self.cluster.machines[machine].lock();
+                there.fail_index_write(is_copied, wait);
+            }
+            Fault::WrongIndex => {
+                let machines = &self.cluster.machines;
+                let copy_of = |at: usize| IndexCopy::of(&machines[at].lock().disk.platter);
+                let index = match self.random.below(4) {
+                    0 => IndexCopy::default(),
+                    1 => copy_of((machine + 1) % machines.len()),
+                    _ => copy_of(machine),
+                };
+                if !machines[machine].lock().has_index_dir && self.random.chance(700) {
+                    machines[machine].lock().has_index_dir = true;
+                    self.crash(machine, false);
+                    self.later(20, End::Start(machine));
+                }
+                self.later(long_ms, End::Index(machine, index));
+            }
+            Fault::TornRebuild => {
+                self.cluster.machines[machine].lock().doubt_index();
+                self.crash(machine, false);
+                self.later(short_ms, End::TornStart(machine));
+            }
+            Fault::ClockWithin | Fault::ClockBeyond => {
+                let most_ms = if fault == Fault::ClockWithin {
+                    240
+                } else {
+                    20_000
+                };
+                let error_ms = i64::try_from(self.random.between(0, 2 * most_ms)).unwrap_or(0)
+                    - i64::try_from(most_ms).unwrap_or(0);
+                let clock = self.random.index(self.clocks());
+                self.set_clock(clock, error_ms);
+                self.later(long_ms, End::Clocks(vec![clock]));
+            }
+            Fault::ClocksFar => {
+                // Up to a quarter of an hour a gateway takes signatures of the right time.
+                let most_ms = self.random.pick(&[120_000, 800_000, 5 * 86_400_000]);
+                let error_ms =
+                    i64::try_from(self.random.between(most_ms / 4, most_ms)).unwrap_or(0);
+                let error_ms = self.random.pick(&[error_ms, error_ms, -error_ms]);
+                let clocks = self.some_clocks(machine);
+                self.set_far_off(clocks, error_ms, long_ms);
+            }
+            Fault::ClockSpike => {
+                let error_ms = self.random.pick(&[-600_000, 30_000, 30_000, 600_000]);
+                let gateways = (self.cluster.machines.len()..self.clocks()).collect();
+                self.set_far_off(gateways, error_ms, short_ms / 2);
+            }
+            Fault::FlippedBit => {
+                self.crash(machine, false);
+                self.damage_small_file(machine);
+                self.later(short_ms, End::Restarts(machine));
+            }
+            Fault::Rot => {
+                self.damage.rots();
+                let written = Written::on(&self.cluster.machines[machine].lock().disk.platter);
+                self.later(OLD_MS, End::Rot(written));
+            }
+            Fault::FailedSync => {
+                self.damage.fails();
+                let files = self.random.pick(&["", "segment-", "index", "anchor"]);
+                let machine_there = self.cluster.machines[machine].lock();
+                machine_there.disk.platter.fail_syncs(files);
+                drop(machine_there);
+                self.later(long_ms, End::Failed(machine));
+            }
+            Fault::EmptyDisk => {
+                self.exchange_disk(machine);
+                self.later(short_ms, End::Start(machine));
+            }
+            Fault::Reweighed => {
+                let permille = self.random.pick(&[0, 0, 250, 600, 3_000]);
+                self.weigh(machine, DISK_BYTES / 1_000 * permille);
+                self.later(long_ms, End::Weight(machine));
+            }
+            Fault::Resized => {
+                let replicas = self.random.pick(&[1, 1, 5]);
+                self.change(LayoutChange::SetReplicas(replicas));
+                // Long enough for partitions to move, more often than not.
+                self.later(2 * long_ms, End::Replicas);
+            }
+            Fault::StoreDown
+            | Fault::StoreFlaky
+            | Fault::StoreDenies
+            | Fault::StoreLoses
+            | Fault::StoreWrites => {
+                if let Some(strike) = self.cluster.outside.begin(fault, &mut self.random) {
+                    self.later(long_ms, End::Store(strike));
+                }
+            }
+            Fault::LostChunk
+            | Fault::LostKey
+            | Fault::Unserved
+            | Fault::StoppedNode
+            | Fault::ThinMargin
+            | Fault::Drain
+            | Fault::Reshaped => unreachable!("`health` stages these"),
+            Fault::Reclassed => self.redefine_class(node),
+            Fault::Recoded => {
+                let code = self
+                    .random
+                    .pick(&["none", "2+1", "2+2", "3+1", "4+2"])
+                    .parse()
+                    .ok();
+                self.change(LayoutChange::SetCode {
+                    class: None,
+                    code,
+                    zones: Vec::new(),
+                });
+            }
+        }
+    }
+}
