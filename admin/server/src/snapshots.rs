@@ -52,11 +52,9 @@ pub(crate) async fn create(
     let chosen = body.name.unwrap_or_else(dated);
     let snapshot = state
         .catalog
-        .create_snapshot(&bucket, &chosen, false)
+        .create_snapshot(&bucket, &chosen, false, complete_ms)
         .await?;
     caller.changed(&bucket.owner, "CreateSnapshot", &name, &chosen);
-    let noted = (state.catalog).note_complete(&bucket, snapshot.generation, complete_ms);
-    noted.await?;
     let mut info = to_info(&bucket, &snapshot);
     info.complete_before_ms = complete_ms;
     Ok(info)
@@ -179,7 +177,7 @@ pub(crate) fn find<'a>(bucket: &'a Bucket, name: &str) -> Result<&'a Snapshot, S
 }
 
 async fn runs_site_schedule(state: &AdminState, bucket: &Bucket) -> Result<bool, ApiError> {
-    Ok(bucket.follows_site() && state.catalog.pair_schedule().await?.is_some())
+    Ok(bucket.follows_site() && state.catalog.site_schedule().await?.is_some())
 }
 
 async fn current_list(state: &AdminState, name: &str) -> Result<SnapshotList, ApiError> {

@@ -47,7 +47,7 @@ pub struct BucketRestorePage {
     pub failures: Vec<UnrestoredKey>,
     /// On the last page of a preview: the size of all copies.
     pub total_bytes: Option<u64>,
-    /// There too: why they may not fit.
+    /// On a last page: why the copies may not fit, or what follows from that.
     pub warning: Option<String>,
     /// A rewind to this time undoes the changes.
     pub undo_ms: Option<u64>,

@@ -69,6 +69,7 @@ pub use destination::CODED_MIN_BYTES;
 pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
 pub use latency::CallTimer;
+pub use list::found_or_done;
 pub use md5_pool::PooledMd5;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
@@ -83,8 +84,8 @@ pub use tiered::SuspectBody;
 pub use trace::Tracer;
 pub use types::*;
 pub use versions::{
-    Edited, IfHeld, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows,
-    inserted_rows, is_untidy,
+    Edited, IfHeld, Missing, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows, inserted_rows,
+    is_untidy,
 };
 pub use window::WindowPermit;
 

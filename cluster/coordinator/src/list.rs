@@ -252,11 +252,7 @@ impl Coordinator {
                 ListWhat::Objects | ListWhat::Versions => Vec::new(),
                 ListWhat::Uploads => state.uploads.iter().map(UploadSummary::from).collect(),
             },
-            versions: state.versions(),
-            overrides: VersionsSummary::from(&state).overrides,
-            original_id: state.original_id().map(str::to_owned),
-            stamp: state.stamp(),
-            hidden: state.hidden(),
+            summary: VersionsSummary::from(&state),
             owner: state.head.map(|head| head.owner),
         }))
     }
@@ -318,7 +314,10 @@ fn agreed(
 }
 
 /// Rejects a page that is truncated but empty.
-fn found_or_done(page: ListPage) -> Result<ListPage, ReadError> {
+///
+/// # Errors
+/// As [`Coordinator::list`].
+pub fn found_or_done(page: ListPage) -> Result<ListPage, ReadError> {
     if page.entries.is_empty() && page.is_truncated {
         return Err(ReadError::NotEnoughReplicas(
             "the listing timed out after finding only deleted keys".to_owned(),
@@ -350,7 +349,7 @@ fn shown(what: ListWhat, key: String, found: LiveRow) -> Option<Listed> {
             (!uploads.is_empty()).then_some(Listed::Uploads { key, uploads })
         }
         ListWhat::Versions => {
-            found.versions.newest?;
+            found.summary.versions.newest?;
             Some(Listed::Versions(key))
         }
     }

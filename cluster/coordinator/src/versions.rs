@@ -7,7 +7,7 @@ pub use apply::{Edited, REMOVALS_MAX};
 pub use edit::{IfHeld, Missing, VersionChange, VersionEdit};
 
 use super::{
-    AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, ReadError, RowWrite,
+    AfterVersion, BucketRef, Change, Coordinator, FoundVersion, InlineBody, ReadError, RowWrite,
     Seen, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
@@ -15,20 +15,8 @@ use ringfort_ring::id::Generation;
 use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::{self, Version, Versions};
 use ringfort_types::id::{ObjectKey, RowKey};
-use ringfort_types::manifest::{BodyOwner, KeyState};
-use ringfort_wire::message::ObjectSummary;
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
-
-/// An older version, as a listing shows it.
-#[derive(Clone, Debug)]
-pub struct OlderVersion {
-    /// The version.
-    pub version: Version,
-    /// Its object's summary and the owner of its chunks. `None` for a delete marker.
-    pub object: Option<(ObjectSummary, BodyOwner)>,
-    /// Which snapshots hold it.
-    pub stamp: Stamp,
-}
 
 /// Stamps a key's new version, and combines its write with the version rows that `change` requires to be written first.
 #[must_use]
@@ -201,21 +189,6 @@ impl Coordinator {
         Ok(version.made_ms)
     }
 
-    /// The newest version of a key that is older than `id`, if there is one.
-    ///
-    /// # Errors
-    /// If the listing fails.
-    #[boxed]
-    pub async fn version_before(
-        &self,
-        bucket: BucketRef,
-        key: &ObjectKey,
-        id: Ballot,
-    ) -> Result<Option<Ballot>, ReadError> {
-        let page = self.older_versions(bucket, key, id, 1).await?;
-        Ok(page.first().map(|it| it.version.id))
-    }
-
     /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked. The
     /// current version is among them if it is older than `id`. Runs of removed versions are skipped however long that takes.
     ///
@@ -228,7 +201,7 @@ impl Coordinator {
         key: &ObjectKey,
         id: Ballot,
         limit: usize,
-    ) -> Result<Vec<OlderVersion>, ReadError> {
+    ) -> Result<Vec<FoundVersion>, ReadError> {
         let row = RowKey::object(bucket.id, key.clone());
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
         let place = place.ok_or_else(|| {
@@ -247,20 +220,8 @@ impl Coordinator {
         };
         let mut found = Vec::new();
         loop {
-            let page = self.list_versions(of_key, &query).await?;
-            found.extend(page.entries.into_iter().filter_map(|entry| match entry {
-                ListedVersion::Version {
-                    version,
-                    object,
-                    stamp,
-                    ..
-                } => Some(OlderVersion {
-                    version,
-                    object,
-                    stamp,
-                }),
-                ListedVersion::Prefix(_) => None,
-            }));
+            let mut page = self.list_versions(of_key, &query).await?;
+            found.extend(page.take_versions());
             match page.next {
                 Some((_, Some(id))) if found.len() < limit => {
                     query.after = AfterVersion::Version(key.clone(), id);

@@ -2,16 +2,17 @@
 #![allow(clippy::missing_errors_doc, reason = "as `Catalog::set_setting`")]
 
 use crate::record::BucketRecord;
-use crate::{Bucket, Catalog, CatalogError, SnapshotError, SnapshotSchedule, Snapshots};
+use crate::{Bucket, Catalog, CatalogError, SnapshotError, Snapshots};
 use ringfort_ring::id::Generation;
+use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
+use std::sync::Arc;
 
 /// A pin lapses this long after its last renewal.
 pub(super) const PIN_MS: u64 = 86_400_000 + RENEW_MS;
 const RENEW_MS: u64 = 600_000;
-const PAIR_SCHEDULE: &str = "site/schedule";
 
 impl Catalog {
     /// Whether versions of the bucket may be hidden. If so, it first makes sure that lifecycle passes will free them.
@@ -45,59 +46,28 @@ impl Catalog {
         self.note(bucket, change).await
     }
 
-    /// Records before when a copy's snapshot lacks no replica. The time must have been read before the snapshot was taken.
-    #[boxed]
-    pub async fn note_complete(
-        &self,
-        bucket: &Bucket,
-        snapshot: Generation,
-        before_ms: Option<u64>,
-    ) -> Result<(), CatalogError> {
-        let change = |it: &mut Snapshots| {
-            (it.notes.of_copy.entry(snapshot)).and_modify(|it| *it = before_ms);
-        };
-        match before_ms {
-            Some(_) => self.note(bucket, change).await,
-            None => Ok(()),
-        }
-    }
-
-    /// The schedule of all buckets that follow the paired site.
-    #[boxed]
-    pub async fn pair_schedule(&self) -> Result<Option<SnapshotSchedule>, CatalogError> {
-        self.replication_record(PAIR_SCHEDULE).await
-    }
-
-    /// Sets or ends it. Its snapshots stay.
-    #[boxed]
-    pub async fn set_pair_schedule(
-        &self,
-        schedule: Option<SnapshotSchedule>,
-    ) -> Result<(), CatalogError> {
-        if schedule.is_some() {
-            self.require(ExtensionTag::SNAPSHOT_NOTES, "a site's schedule")?;
-        }
-        let set = |slot: &mut Option<SnapshotSchedule>| *slot = schedule;
-        self.update_replication_record(PAIR_SCHEDULE, set).await
-    }
-
-    /// Gives a bucket the site's schedule if it follows the paired site, and otherwise takes it away.
+    /// Reads a bucket, after giving it the site's present schedule if it follows the paired site.
     #[boxed]
     pub async fn apply_site_schedule(
         &self,
-        bucket: &Bucket,
-        schedule: Option<SnapshotSchedule>,
-    ) -> Result<(), CatalogError> {
-        let wanted = schedule.filter(|_| bucket.follows_site());
-        if bucket.snapshots.notes.site_schedule != wanted {
-            self.note(bucket, |it| it.notes.site_schedule = wanted)
-                .await?;
-        }
-        if wanted.is_some() {
-            self.add_schedule_job(&bucket.name).await?;
+        name: &BucketName,
+    ) -> Result<Option<Arc<Bucket>>, CatalogError> {
+        let found = self.bucket_fresh(name).await?;
+        let Some(bucket) = &found else {
+            return Ok(found);
+        };
+        let wanted = match bucket.follows_site() {
+true => self.site_schedule().await?,
+false => None,
+};
+        if wanted.is_some() && bucket.versioning != Versioning::Enabled {
             self.set_versioning(bucket, Versioning::Enabled).await?;
+        } else if bucket.snapshots.notes.site_schedule == wanted {
+            return Ok(found);
         }
-        Ok(())
+        let noted = self.note(bucket, |it| it.notes.site_schedule = wanted);
+        noted.await?;
+        self.bucket_fresh(name).await
     }
 
     /// Does nothing below feature level 5.

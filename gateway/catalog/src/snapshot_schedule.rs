@@ -141,7 +141,7 @@ impl Catalog {
         let encoded = schedule.as_ref().map(encode);
         self.set_setting(bucket, ExtensionTag::SNAPSHOT_SCHEDULE, encoded)
             .await?;
-        match schedule.or(bucket.site_schedule()) {
+        match schedule {
             Some(_) => self.add_schedule_job(&bucket.name).await,
             None => self.forget_schedule_job(&bucket.name).await,
         }

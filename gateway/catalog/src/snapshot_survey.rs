@@ -18,7 +18,8 @@ type RegisterState = (String, Ballot, Era);
 pub(super) type WithoutSnapshots = Mutex<BTreeSet<RegisterState>>;
 
 impl Catalog {
-    /// The buckets that have snapshots, a schedule or a recovery's hold, read fresh. A call that is cancelled shortens the next.
+    /// The buckets that have snapshots, a schedule or a recovery's hold, or that follow the paired site, read fresh.
+    /// A call that is cancelled shortens the next.
     ///
     /// # Errors
     /// If the buckets could not be listed or read.
@@ -46,8 +47,8 @@ impl Catalog {
             return Ok(None);
         };
         let bucket = self.bucket_fresh(&name).await?;
-        let bucket = bucket
-            .filter(|it| it.snapshot_schedule.is_some() || *it.snapshots != Snapshots::default());
+        let may_take = |it: &Bucket| it.snapshot_schedule.is_some() || it.follows_site();
+        let bucket = bucket.filter(|it| may_take(it) || *it.snapshots != Snapshots::default());
         if bucket.is_none() {
             self.without_snapshots.lock().insert(state);
         }

@@ -137,6 +137,7 @@ impl BucketRecord {
 
 impl Catalog {
     /// Takes a snapshot. It holds every write that was acknowledged before this call, and none that begins after it returns.
+    /// `complete_ms`: the time before which a copy lacks no replica.
     ///
     /// # Errors
     /// A refusal; `Invalid` if the feature level is too low; or as [`Catalog::set_setting`].
@@ -146,6 +147,7 @@ impl Catalog {
         bucket: &Bucket,
         name: &str,
         is_scheduled: bool,
+        complete_ms: Option<u64>,
     ) -> Result<Snapshot, SnapshotError> {
         check_snapshot_name(name)?;
         let allowed = self.require(ExtensionTag::BUCKET_SNAPSHOTS, "a snapshot");
@@ -169,7 +171,10 @@ impl Catalog {
                 snapshots.notes.of_site.insert(record.generation);
             }
             if bucket.is_copy() && self.supports(ExtensionTag::SNAPSHOT_NOTES) {
-                snapshots.notes.of_copy.insert(record.generation, None);
+                snapshots
+                    .notes
+                    .of_copy
+                    .insert(record.generation, complete_ms);
             }
             Ok(snapshot)
         });

@@ -10,7 +10,7 @@ mod survey;
 mod transition;
 
 pub use job::apply_rules;
-pub use snapshots::{Completeness, run_snapshot_schedules};
+pub use snapshots::run_snapshot_schedules;
 pub use survey::{ExpiryCandidate, ExpiryKind, ExpiryScan, Page, ScanCursor};
 pub use transition::run_queued_transition;
 

@@ -2,61 +2,52 @@
 
 mod pace;
 
-use futures_util::future::BoxFuture;
 use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
-    Bucket, CachedPoll, Catalog, CatalogError, RoleState, ScheduleProgress, Snapshot,
-    SnapshotError, SnapshotSchedule,
+    Bucket, CachedPoll, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError,
+    SnapshotSchedule,
 };
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
     schedule,
 };
-use ringfort_ring::ballot::Ballot;
+use ringfort_replication::Replicator;
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often a gateway searches the buckets for schedules that lack their job: a backup or a crash leaves those.
 const SEARCH_EVERY: Duration = Duration::from_mins(10);
-
-/// Finds the time before which a bucket lacks no replica.
-pub type Completeness = Box<dyn Fn(Bucket) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
-
-/// The site's schedule, and the revisions of the buckets that are known to agree with it.
-type Spread = (Option<SnapshotSchedule>, BTreeSet<(BucketName, Ballot)>);
+/// With a site's schedule, every new bucket lacks one. A search then waits only this many times as long as the last one took.
+const SEARCH_PAUSES: u32 = 20;
 
 /// Follows the schedules of all buckets. Never returns.
 #[boxed]
-pub async fn run_snapshot_schedules(catalog: Catalog, completeness: Completeness) {
+pub async fn run_snapshot_schedules(catalog: Catalog, replicator: Replicator) {
     let environment = catalog.coordinator().environment().clone();
     let worker = Worker {
         catalog,
-        completeness,
-        spread: Mutex::default(),
-        spreading: CachedPoll::default(),
+        replicator,
         listing: CachedPoll::default(),
         watches: Mutex::default(),
         resting_until: Mutex::default(),
-        searched_at: Mutex::new(Instant::now()),
+        last_search: Mutex::new((Instant::now(), Duration::ZERO)),
     };
     schedule(worker, &environment).await;
 }
 
 struct Worker {
     catalog: Catalog,
-    completeness: Completeness,
-    spread: Mutex<Spread>,
-    spreading: CachedPoll<()>,
-    listing: CachedPoll<Vec<BucketName>>,
+    replicator: Replicator,
+    listing: CachedPoll<(Option<SnapshotSchedule>, Vec<BucketName>)>,
     watches: Mutex<BTreeMap<BucketName, Watch>>,
     resting_until: Mutex<BTreeMap<BucketName, Instant>>,
-    searched_at: Mutex<Instant>,
+    last_search: Mutex<(Instant, Duration)>,
 }
 
 impl SharedJob for Worker {
@@ -80,15 +71,12 @@ impl SharedJob for Worker {
         if !self.catalog.supports(ExtensionTag::SNAPSHOT_SCHEDULE) {
             return Ok(Vec::new());
         }
-        if let Err(why) = self.add_missing_jobs().await {
+        let catalog = &self.catalog;
+        let query = async { tokio::try_join!(catalog.site_schedule(), catalog.schedule_jobs()) };
+        let (of_site, mut names) = self.listing.get(catalog, query).await?;
+        if let Err(why) = self.add_missing_jobs(of_site).await {
             report::error(why);
         }
-        let (spread, names) = tokio::join!(
-            (self.spreading).get(&self.catalog, self.spread_site_schedule()),
-            (self.listing).get(&self.catalog, self.catalog.schedule_jobs()),
-        );
-        spread.unwrap_or_else(report::error);
-        let mut names = names?;
         let is_listed = |name: &BucketName| names.binary_search(name).is_ok();
         self.watches.lock().retain(|name, _| is_listed(name));
         let (mut resting, now) = (self.resting_until.lock(), Instant::now());
@@ -104,19 +92,12 @@ impl SharedJob for Worker {
         let Some(mut job) = register.record.clone() else {
             return Ok(Step::Done);
         };
-        let bucket = catalog.bucket_fresh(name).await?;
+        let bucket = catalog.apply_site_schedule(name).await?;
         let Some((schedule, bucket)) = bucket.and_then(|it| Some((it.running_schedule()?, it)))
         else {
             catalog.forget_schedule_job(name).await?;
             return Ok(Step::Done);
         };
-        if bucket.site_schedule().is_some() {
-            let current = catalog.pair_schedule().await?;
-            if current != Some(schedule) {
-                catalog.apply_site_schedule(&bucket, current).await?;
-                return Ok(Step::Done);
-            }
-        }
         // A new generation would make the failover start again.
         if bucket.role_state() == Some(RoleState::HandingOver) {
             return Ok(Step::Done);
@@ -167,44 +148,19 @@ impl Worker {
         *watch
     }
 
-    /// Reads each bucket once per change. One that fails holds up no other.
     #[boxed]
-    async fn spread_site_schedule(&self) -> Result<(), CatalogError> {
-        let (catalog, mut outcome) = (&self.catalog, Ok(()));
-        let wanted = catalog.pair_schedule().await?;
-        let (earlier, known) = self.spread.lock().clone();
-        if wanted.or(earlier).is_none() {
-            return outcome;
-        }
-        let mut agreeing = BTreeSet::new();
-        for revision in catalog.bucket_revisions().await? {
-            let applied = async {
-                if (wanted != earlier || !known.contains(&revision))
-                    && let Some(bucket) = catalog.bucket_fresh(&revision.0).await?
-                {
-                    catalog.apply_site_schedule(&bucket, wanted).await?;
-                }
-                Ok::<_, CatalogError>(())
-            };
-            let applied = applied.await;
-            agreeing.extend(applied.is_ok().then_some(revision));
-            outcome = outcome.and(applied);
-        }
-        *self.spread.lock() = (wanted, agreeing);
-        outcome
-    }
-
-    #[boxed]
-    async fn add_missing_jobs(&self) -> Result<(), SnapshotError> {
-        if self.searched_at.lock().elapsed() < SEARCH_EVERY {
+    async fn add_missing_jobs(&self, site: Option<SnapshotSchedule>) -> Result<(), SnapshotError> {
+        let (began, (earlier, took)) = (Instant::now(), *self.last_search.lock());
+        if began - earlier < site.map_or(SEARCH_EVERY, |_| SEARCH_EVERY.min(took * SEARCH_PAUSES)) {
             return Ok(());
         }
-        *self.searched_at.lock() = Instant::now();
+        self.last_search.lock().0 = began;
         for bucket in self.catalog.buckets_with_snapshots().await? {
-            if bucket.running_schedule().is_some() {
+            if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
                 self.catalog.add_schedule_job(&bucket.name).await?;
             }
         }
+        self.last_search.lock().1 = began.elapsed();
         Ok(())
     }
 
@@ -217,8 +173,11 @@ impl Worker {
     ) -> Result<(), SnapshotError> {
         let prefix = bucket.site_schedule().map_or("auto-", |_| "site-");
         let name = bucket.dated_snapshot_name(prefix, self.now_ms());
-        let complete_ms = (self.completeness)(bucket.clone()).await;
-        let taken = self.catalog.create_snapshot(bucket, &name, true).await;
+        let complete_ms = self.replicator.complete_before_ms(bucket).await;
+        let taken = self
+            .catalog
+            .create_snapshot(bucket, &name, true, complete_ms)
+            .await;
         if let Ok(snapshot) = &taken {
             audit(bucket, "CreateSnapshot", snapshot);
             *progress = after_taking(*progress, snapshot);
@@ -227,8 +186,7 @@ impl Worker {
         while prunes && let Some(oldest) = self.catalog.prune_snapshot(bucket).await? {
             audit(bucket, "DeleteSnapshot", &oldest);
         }
-        let noted = (self.catalog).note_complete(bucket, taken?.generation, complete_ms);
-        noted.await?;
+        taken?;
         if prunes {
             progress.pruned_at_ms = progress.running_ms;
         }

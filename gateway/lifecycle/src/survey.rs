@@ -358,10 +358,10 @@ impl ExpiryScan<'_> {
             .collect();
         // The page does not show what follows the last candidate.
         if let Some(last) = candidates.last().filter(|last| is_newest_marker(last)) {
-            let below = self
-                .coordinator
-                .version_before(self.bucket.reference, &last.key, last_id);
-            covered.push(below.await?.is_some());
+            let below =
+                self.coordinator
+                    .older_versions(self.bucket.reference, &last.key, last_id, 1);
+            covered.push(!below.await?.is_empty());
         }
         let mut covered = covered.into_iter();
         candidates.retain(|_| !covered.next().unwrap_or(false));

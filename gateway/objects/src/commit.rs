@@ -162,7 +162,7 @@ impl ObjectHandle<'_> {
                     .inspect_err(|_| version_edit.cancel()))
             };
             let follower = SnapshotFollower::new(self.objects.catalog(), self.bucket);
-            let edited = self.coordinator().edit_following(
+            let edited = self.coordinator().edit_versions(
                 (self.bucket.reference, Some(&follower)),
                 &row,
                 operation.clone(),

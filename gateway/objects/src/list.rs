@@ -2,16 +2,14 @@
 
 use crate::Objects;
 use ringfort_catalog::Bucket;
-use ringfort_coordinator::{ListPage, ListQuery, ReadError, VersionPage, VersionQuery};
+use ringfort_coordinator::{
+    ListPage, ListQuery, ReadError, VersionPage, VersionQuery, found_or_done,
+};
 
 impl Objects {
     /// A page of objects, which is empty only at the end.
     pub async fn list(&self, bucket: &Bucket, query: &ListQuery) -> Result<ListPage, ReadError> {
-        let (coordinator, reference) = (self.coordinator(), bucket.reference);
-        match bucket.as_of {
-            Some(snapshot) => coordinator.list_as_of(reference, query, snapshot).await,
-            None => coordinator.list(reference, query).await,
-        }
+        found_or_done(self.list_in_pieces(bucket, query).await?)
     }
 
     /// A page of objects, for callers that can continue from [`ListPage::next`].

@@ -77,11 +77,8 @@ impl ResumableRead {
         let Some(bucket) = self.objects.catalog.bucket_fresh(&self.bucket).await? else {
             return Ok(false);
         };
-        let coordinator = self.objects.coordinator();
-        let state = coordinator
-            .read_version(bucket.reference.with_hidden(), &self.key, self.version)
-            .await?;
-        let Some(mut head) = state.and_then(|it| it.head) else {
+        let object = self.objects.object(&System, &bucket, &self.key);
+        let Some(mut head) = object.find_at(self.version, false).await?.map(|it| it.head) else {
             return Ok(false);
         };
         if head.owner == self.owner {
@@ -91,7 +88,6 @@ impl ResumableRead {
             head.set_tier_restore(None);
         }
         self.is_restored_copy = head.has_restored_copy();
-        let object = self.objects.object(&System, &bucket, &self.key);
         let key = match &self.data_key {
             Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),
             _ => object.data_key_of(&head).await?,

@@ -1,8 +1,6 @@
 //! Walks the versions of a bucket, page by page. It finds every version that exists throughout. The caller holds the position.
 
-use ringfort_coordinator::{
-    AfterVersion, BucketRef, Coordinator, ListedVersion, ReadError, VersionQuery,
-};
+use ringfort_coordinator::{AfterVersion, BucketRef, Coordinator, ReadError, VersionQuery};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_ring::register::stamp::Stamp;
@@ -89,30 +87,20 @@ impl<'a> VersionWalk<'a> {
             delimiter: None,
             limit: self.limit,
         };
-        let page = match self.as_of {
+        let mut page = match self.as_of {
             Some(at) => coordinator.list_versions_as_of(bucket, &query, at).await?,
             None => coordinator.list_versions(bucket, &query).await?,
         };
         let mut versions = Vec::with_capacity(page.entries.len());
-        for entry in page.entries {
-            if let ListedVersion::Version {
-                key,
-                version,
-                original_id,
-                is_latest,
-                object,
-                stamp,
-            } = entry
-            {
-                versions.push(WalkedVersion {
-                    key: parse_key(&key)?,
-                    version,
-                    original_id,
-                    is_latest,
-                    object: object.map(|(summary, _)| summary),
-                    stamp,
-                });
-            }
+        for it in page.take_versions() {
+            versions.push(WalkedVersion {
+                key: parse_key(&it.key)?,
+                version: it.version,
+                original_id: it.original_id,
+                is_latest: it.is_latest,
+                object: it.object.map(|(summary, _)| summary),
+                stamp: it.stamp,
+            });
         }
         let next = match page.next {
             Some((key, id)) => Some((parse_key(&key)?, id.unwrap_or(Ballot::ZERO))),

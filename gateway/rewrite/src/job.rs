@@ -2,7 +2,7 @@
 //!
 //! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
-use super::version::{rewrite_at, rewrite_version};
+use super::rewrite_version;
 use crate::record::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
@@ -200,13 +200,10 @@ impl BucketRewrite<'_> {
 
     async fn rewrite_listed(&self, bucket: &Bucket, listed: &WalkedVersion) -> VersionResult {
         let object = self.objects.object(&System, bucket, &listed.key);
-        let (id, action) = (listed.id(), self.job.action);
         // Without versioning, a copy onto itself gives the same bytes another position.
-        let rewritten = match bucket.versioning == Versioning::Enabled || listed.stamp.is_hidden {
-            true => rewrite_at(object, &id, Some(listed.version.id), action).await,
-            false => rewrite_version(object, &id, action).await,
-        };
-        match rewritten {
+        let stays = bucket.versioning == Versioning::Enabled || listed.stamp.is_hidden;
+        let position = stays.then_some(listed.version.id);
+        match rewrite_version(object, &listed.id(), position, self.job.action).await {
             // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
             Err(error) if error.retry_scope() == RetryScope::Key => {
                 let read = object.find_at(listed.version.id, false);

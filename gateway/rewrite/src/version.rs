@@ -12,21 +12,12 @@ use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 
 /// Rewrites one version. Its id, ETag, date, tags and lock stay. It is safe to cancel, and to run twice at once.
+/// Its `position` also finds a hidden version, which has given up its id.
 ///
 /// # Errors
 /// The version is then intact, and stored either in the old way or in the new one.
 #[boxed]
 pub async fn rewrite_version<'a>(
-    object: ObjectHandle<'a>,
-    id: &'a VersionId,
-    action: RewriteAction,
-) -> Result<RewriteOutcome, OperationError> {
-    rewrite_at(object, id, None, action).await
-}
-
-/// A `position` also finds a hidden version, which has given up its id.
-#[boxed]
-pub(crate) async fn rewrite_at<'a>(
     object: ObjectHandle<'a>,
     id: &'a VersionId,
     position: Option<Ballot>,

@@ -12,7 +12,7 @@ use ringfort_admin_api::backup::{
 };
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::{
-    AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
+    AfterVersion, BucketRef, Coordinator, ListQuery, ReadError, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
@@ -232,21 +232,14 @@ async fn rows(
         delimiter: None,
         limit: PAGE,
     };
-    let page = coordinator.list_versions(bucket, &query).await?;
+    let mut page = coordinator.list_versions(bucket, &query).await?;
     let name = |key: String, id| Some(String::from(ObjectKey::parse(key)?.row_of(id)));
-    let rows = page.entries.into_iter().filter_map(|entry| match entry {
-        ListedVersion::Version {
-            key,
-            version,
-            is_latest,
-            ..
-        } => name(key, version.id).map(|name| Listed { name, is_latest }),
-        ListedVersion::Prefix(_) => None,
+    let next = page.next.take().and_then(|(key, id)| name(key, id?));
+    let rows = page.take_versions().filter_map(|it| {
+        let is_latest = it.is_latest;
+        name(it.key, it.version.id).map(|name| Listed { name, is_latest })
     });
-    Ok((
-        rows.collect(),
-        page.next.and_then(|(key, id)| name(key, id?)),
-    ))
+    Ok((rows.collect(), next))
 }
 
 fn in_text(ballot: Ballot) -> String {

@@ -152,14 +152,14 @@ async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
         .change_bucket_role(&*bucket().await, |_| Some(role.clone()))
         .await
         .unwrap();
-    catalog.set_pair_schedule(schedule).await.unwrap();
+    catalog.set_site_schedule(schedule).await.unwrap();
     catalog
-        .apply_site_schedule(&*bucket().await, schedule)
+        .apply_site_schedule(&bucket().await.name)
         .await
         .unwrap();
     for name in ["one", "two"] {
         catalog
-            .create_snapshot(&*bucket().await, name, true)
+            .create_snapshot(&*bucket().await, name, true, None)
             .await
             .unwrap();
     }

@@ -5,12 +5,9 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::register::overrides::Overrides;
-use ringfort_ring::register::stamp::{Hidden, Stamp};
-use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::BodyOwner;
-use ringfort_wire::message::{After, AmendedSummary, ListEntry, ObjectSummary, UploadSummary};
+use ringfort_wire::message::{After, ListEntry, ObjectSummary, UploadSummary, VersionsSummary};
 use std::collections::{BTreeMap, HashMap};
 
 /// An exclusive bound in the order of keys; `None` is after every key.
@@ -81,12 +78,8 @@ impl Candidate {
 pub(super) struct LiveRow {
     pub(super) object: Option<ObjectSummary>,
     pub(super) uploads: Vec<UploadSummary>,
-    pub(super) versions: Versions,
-    pub(super) overrides: Overrides<AmendedSummary>,
-    pub(super) original_id: Option<String>,
+    pub(super) summary: VersionsSummary,
     pub(super) owner: Option<BodyOwner>,
-    pub(super) stamp: Stamp,
-    pub(super) hidden: Hidden,
 }
 
 type FoundRow = (ObjectKey, Ballot, Option<LiveRow>);
@@ -118,14 +111,10 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
             let found = LiveRow {
                 object,
                 owner,
-                versions: versions.versions,
-                overrides: versions.overrides,
-                original_id: versions.original_id,
-                stamp: versions.stamp,
-                hidden: versions.hidden,
+                summary: *versions,
                 ..LiveRow::default()
             };
-            let is_there = !found.versions.is_empty() || !found.hidden.is_empty();
+            let is_there = !found.summary.versions.is_empty() || !found.summary.hidden.is_empty();
             Ok((key, accepted, is_there.then_some(found)))
         }
         ListEntry::Prefix {

@@ -3,10 +3,9 @@
 //! Both walk the listing of versions, and skip what cannot matter: the versions of one generation, the rest of a key whose version
 //! is found, and the rest of a folder that is shown already. Nodes fold no folders here, because their witness may be too new.
 
-use super::found_or_done;
 use crate::{
-    AfterVersion, BucketRef, Coordinator, ListPage, ListQuery, Listed, ListedVersion, ReadError,
-    VersionPage, VersionQuery,
+    AfterVersion, BucketRef, Coordinator, FoundVersion, ListPage, ListQuery, Listed, ListedVersion,
+    ReadError, VersionPage, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
@@ -36,16 +35,10 @@ struct Cut<'a> {
 impl Cut<'_> {
     /// Returns whether the version had to be looked at.
     fn take(&mut self, mut listed: ListedVersion) -> bool {
-        let ListedVersion::Version {
-            key,
-            is_latest,
-            object,
-            stamp,
-            ..
-        } = &mut listed
-        else {
+        let ListedVersion::Version(found) = &mut listed else {
             return false;
         };
+        let (key, stamp) = (&found.key, found.stamp);
         if self.rest_of(key).is_some() {
             return false;
         }
@@ -53,8 +46,8 @@ impl Cut<'_> {
             self.run_start = stamp.run_start.map(|id| (key.clone(), id));
             return true;
         }
-        (self.found, *is_latest) = (Some(key.clone()), true);
-        if object.is_some() {
+        (self.found, found.is_latest) = (Some(key.clone()), true);
+        if found.object.is_some() {
             let folder = self.folder(key).map(str::to_owned);
             self.entries
                 .push(folder.map_or(listed, ListedVersion::Prefix));
@@ -131,19 +124,6 @@ impl Coordinator {
         Ok(hidden.max(Some(id)))
     }
 
-    /// As [`Coordinator::list`], for the objects that a snapshot shows.
-    ///
-    /// # Errors
-    /// As [`Coordinator::list`].
-    pub async fn list_as_of(
-        &self,
-        bucket: BucketRef,
-        query: &ListQuery,
-        snapshot: Generation,
-    ) -> Result<ListPage, ReadError> {
-        found_or_done(self.list_in_pieces_as_of(bucket, query, snapshot).await?)
-    }
-
     /// As [`Coordinator::list_in_pieces`], for the objects that a snapshot shows.
     ///
     /// # Errors
@@ -165,7 +145,7 @@ impl Coordinator {
         let walk = self.walk_snapshot(bucket, &query, snapshot, Some(deadline));
         let (entries, end) = walk.await?;
         let entries = entries.into_iter().filter_map(|entry| match entry {
-            ListedVersion::Version { key, object, .. } => {
+            ListedVersion::Version(FoundVersion { key, object, .. }) => {
                 object.map(|(summary, _)| Listed::Object { key, summary })
             }
             ListedVersion::Prefix(folder) => Some(Listed::Prefix(folder)),

@@ -6,8 +6,8 @@
 //! replicas differ are read before that, so a replica that has missed many writes costs one more listing, not one for each.
 
 use super::super::{
-    AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionPage,
-    VersionQuery,
+    AfterVersion, BucketRef, Coordinator, FoundVersion, ListQuery, ListedVersion, ReadError,
+    VersionPage, VersionQuery,
 };
 use super::merge::{Candidate, LiveRow, MergedPage, Name, resume};
 use super::{Listed, NodePage, PageSize, READS_AT_ONCE, agreed, locate};
@@ -15,29 +15,19 @@ use crate::view::ClusterView;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::overrides::Overrides;
-use ringfort_ring::register::stamp::Hidden;
-use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
-use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
+use ringfort_wire::message::{After, ListWhat, VersionsSummary, common_prefix};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The key whose rows come next, and what it says of them.
-struct Key {
-    key: ObjectKey,
-    versions: Versions,
-    overrides: Overrides<AmendedSummary>,
-    hidden: Hidden,
-}
-
 /// A page being built.
 struct Page<'a> {
     query: &'a VersionQuery,
     sees_hidden: bool,
-    key: Option<Key>,
+    /// The key whose rows come next, and what it says of them.
+    key: Option<(ObjectKey, VersionsSummary)>,
     /// The newest version of that key, while hidden ones above it come first, and the name of its row.
     deferred: Option<(ObjectKey, ListedVersion)>,
     entries: Vec<ListedVersion>,
@@ -166,7 +156,7 @@ impl Coordinator {
             let is_shown = |found: &Option<LiveRow>| {
                 found
                     .as_ref()
-                    .is_some_and(|it| it.versions.newest.is_some())
+                    .is_some_and(|it| it.summary.versions.newest.is_some())
             };
             let found = match rows {
                 Ok(found) => Some(found),
@@ -239,19 +229,12 @@ impl Page<'_> {
     /// Begins after a version of a key. If that version and all newer ones have been removed, as by a client that deletes each
     /// page it gets, the current version is one that has not been listed yet.
     fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: LiveRow) {
-        let is_unlisted = found
-            .versions
-            .newest
-            .is_some_and(|newest| newest.id < after);
+        let newest = found.summary.versions.newest;
+        let is_unlisted = newest.is_some_and(|newest| newest.id < after);
         if is_unlisted && key.row_of(after).as_str().starts_with(&self.query.prefix) {
             self.take(key.clone(), found);
         } else {
-            self.key = Some(Key {
-                key: key.clone(),
-                hidden: found.hidden,
-                versions: found.versions,
-                overrides: found.overrides,
-            });
+            self.key = Some((key.clone(), found.summary));
         }
     }
 
@@ -263,21 +246,21 @@ impl Page<'_> {
 
     /// The newest hidden version of the key, if the page shows it.
     fn highest_hidden(&self) -> Option<Ballot> {
-        let at = self.key.as_ref().filter(|_| self.sees_hidden)?;
+        let (_, at) = self.key.as_ref().filter(|_| self.sees_hidden)?;
         at.hidden.ids().max()
     }
 
     /// Moves a position past the rows that are newer than every version of their key: none of them counts.
     fn skip_removed(&self, after: After) -> After {
-        let Some((row, at)) = row_at(&after).zip(self.key.as_ref()) else {
+        let Some((row, (own, at))) = row_at(&after).zip(self.key.as_ref()) else {
             return after;
         };
         let newest = at.versions.newest.map_or(Ballot::ZERO, |newest| newest.id);
         let above = |id: Ballot| Ballot::last_at(id.time.plus_ms(1));
         let newest = newest.max(self.highest_hidden().map_or(newest, above));
         let (key, id) = row.split();
-        match key == at.key.as_str() && id.is_none_or(|id| id > newest) {
-            true => After::Key(at.key.row_of(newest).into()),
+        match key == own.as_str() && id.is_none_or(|id| id > newest) {
+            true => After::Key(own.row_of(newest).into()),
             false => after,
         }
     }
@@ -294,50 +277,48 @@ impl Page<'_> {
     /// Whether a row holds an existing version, according to its key.
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();
-        key.is_some_and(|at| {
+        key.is_some_and(|(own, at)| {
             let counts = match at.hidden.stamp(id) {
                 Some(_) => self.sees_hidden,
                 None => at.overrides.counts_row(&at.versions, id),
             };
-            at.key.as_str() == row.split().0 && counts
+            own.as_str() == row.split().0 && counts
         })
     }
 
     /// Shows the newest version of a key, or an older one.
-    fn take(&mut self, row: ObjectKey, found: LiveRow) {
+    fn take(&mut self, row: ObjectKey, mut found: LiveRow) {
         let (key, older) = row.split();
-        let newest = found.versions.newest;
+        let (newest, stamp) = (found.summary.versions.newest, found.summary.stamp);
+        let original_id = found.summary.original_id.take();
         let folded = common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref());
         let (key, folded) = (key.to_owned(), folded.map(str::to_owned));
         if older.is_none() {
-            self.key = Some(Key {
-                key: row,
-                hidden: found.hidden,
-                versions: found.versions,
-                overrides: found.overrides,
-            });
+            self.key = Some((row, found.summary));
         }
         let Some(version) = newest else {
             return;
         };
-        let amended = older.and_then(|id| self.key.as_ref()?.overrides.amendment(id));
+        let amended = older.and_then(|id| self.key.as_ref()?.1.overrides.amendment(id));
         let object = match amended {
             Some(amended) => amended.object.clone().zip(Some(amended.owner)),
             None => found.object.zip(found.owner),
         };
-        let hidden = older.and_then(|id| self.key.as_ref()?.hidden.stamp(id));
-        let entry = ListedVersion::Version {
+        let hidden = older.and_then(|id| self.key.as_ref()?.1.hidden.stamp(id));
+        let entry = ListedVersion::Version(FoundVersion {
             key,
             version,
-            original_id: found.original_id,
+            original_id,
             is_latest: older.is_none(),
             object,
-            stamp: hidden.unwrap_or(older.map_or(found.stamp.current(), |_| found.stamp)),
-        };
+            stamp: hidden.unwrap_or(older.map_or(stamp.current(), |_| stamp)),
+        });
         match (folded, &self.key) {
             (Some(prefix), _) => self.push_prefix(prefix),
-            (None, Some(at)) if older.is_none() && self.highest_hidden() > Some(version.id) => {
-                self.deferred = Some((at.key.row_of(version.id), entry));
+            (None, Some((own, _)))
+                if older.is_none() && self.highest_hidden() > Some(version.id) =>
+            {
+                self.deferred = Some((own.row_of(version.id), entry));
             }
             (None, _) => self.entries.push(entry),
         }

@@ -3,7 +3,7 @@
 //! An owner that is not found loses its chunks, so only a listing of all versions may conclude that. Timestamps and earlier
 //! searches only suggest where to look first: after a clock was corrected, a version can be older than its operation's birth.
 
-use crate::{BucketRef, Coordinator, OlderVersion, ReadError};
+use crate::{BucketRef, Coordinator, FoundVersion, ReadError};
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -98,11 +98,11 @@ impl Coordinator {
     /// Adds the versions of `owners` to `found`, and caches the whole page.
     fn match_owners(
         &self,
-        page: &[OlderVersion],
+        page: &[FoundVersion],
         owners: &HashSet<BodyOwner>,
         found: &mut HashMap<BodyOwner, Ballot>,
     ) {
-        for OlderVersion {
+        for FoundVersion {
             version, object, ..
         } in page
         {

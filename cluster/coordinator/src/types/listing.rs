@@ -95,29 +95,43 @@ pub enum AfterVersion {
 #[allow(clippy::large_enum_variant, reason = "nearly all entries are versions")]
 pub enum ListedVersion {
     /// A version.
-    Version {
-        /// Its key.
-        key: String,
-        /// The version.
-        version: Version,
-        /// The id that it had in another store.
-        original_id: Option<String>,
-        /// Whether it is the newest of its key.
-        is_latest: bool,
-        /// The object's summary and the owner of its chunks. `None` for a delete marker.
-        object: Option<(ObjectSummary, BodyOwner)>,
-        /// Which snapshots hold it.
-        stamp: Stamp,
-    },
+    Version(FoundVersion),
     /// Keys folded by the delimiter.
     Prefix(String),
+}
+
+/// A version, as a listing shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundVersion {
+    /// Its key.
+    pub key: String,
+    /// The version.
+    pub version: Version,
+    /// The id that it had in another store.
+    pub original_id: Option<String>,
+    /// Whether it is the newest of its key.
+    pub is_latest: bool,
+    /// The object's summary and the owner of its chunks. `None` for a delete marker.
+    pub object: Option<(ObjectSummary, BodyOwner)>,
+    /// Which snapshots hold it.
+    pub stamp: Stamp,
+}
+
+impl VersionPage {
+    /// Takes out the entries that are versions.
+    pub fn take_versions(&mut self) -> impl Iterator<Item = FoundVersion> {
+        self.entries.drain(..).filter_map(|entry| match entry {
+            ListedVersion::Version(it) => Some(it),
+            ListedVersion::Prefix(_) => None,
+        })
+    }
 }
 
 impl ListedVersion {
     /// What a page that ends with it continues after.
     pub(crate) fn position(&self) -> (String, Option<Ballot>) {
         match self {
-            Self::Version { key, version, .. } => (key.clone(), Some(version.id)),
+            Self::Version(it) => (it.key.clone(), Some(it.version.id)),
             Self::Prefix(prefix) => (prefix.clone(), None),
         }
     }

@@ -51,25 +51,11 @@ struct Attempt<R> {
 
 impl Coordinator {
     /// Removes or amends versions of a key in one proposal. `decide` may be called many times, and must have no other effects.
+    /// It goes on under a later generation if the follower allows that.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
     pub async fn edit_versions<R: Send>(
-        &self,
-        bucket: BucketRef,
-        key: &RowKey,
-        operation: OperationContext,
-        decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
-    ) -> Result<Edited<R>, WriteError> {
-        self.edit_following((bucket, None), key, operation, decide)
-            .await
-    }
-
-    /// As [`Coordinator::edit_versions`], but it goes on under a later generation if `follower` allows that.
-    ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
-    pub async fn edit_following<R: Send>(
         &self,
         at @ (bucket, _): (BucketRef, Option<&dyn BucketFollower>),
         key: &RowKey,
@@ -97,7 +83,7 @@ impl Coordinator {
     /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn tidy_key(&self, bucket: BucketRef, key: &RowKey) -> Result<bool, WriteError> {
-        let edited = self.edit_versions(bucket, key, self.operation(None), |edit| {
+        let edited = self.edit_versions((bucket, None), key, self.operation(None), |edit| {
             if !is_untidy(edit.state()) {
                 return Ok(false);
             }

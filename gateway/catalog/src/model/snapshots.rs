@@ -54,7 +54,7 @@ pub struct Snapshots {
 pub struct SnapshotNotes {
     /// Whether a version may have been hidden, which lifecycle passes then look for.
     pub has_hidden: bool,
-    /// The site's schedule, while the bucket follows the paired site.
+    /// The site's schedule, as the bucket's job has last read it. It applies while the bucket follows the paired site.
     pub site_schedule: Option<SnapshotSchedule>,
     /// The snapshots which that schedule has taken. Only operators delete them.
     pub of_site: BTreeSet<Generation>,

@@ -2,9 +2,7 @@
 
 use super::Registers;
 use crate::error::CatalogError;
-use ringfort_coordinator::{
-    AfterVersion, ListPage, ListQuery, Listed, ListedVersion, VersionQuery,
-};
+use ringfort_coordinator::{AfterVersion, ListPage, ListQuery, Listed, VersionQuery};
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::message::{After, ListWhat};
 use ringfort_wire::task::boxed;
@@ -103,11 +101,8 @@ impl Registers {
         };
         let mut all = Vec::new();
         loop {
-            let page = self.coordinator.list_versions(self.bucket, &query).await?;
-            all.extend(page.entries.into_iter().filter_map(|entry| match entry {
-                ListedVersion::Version { key, version, .. } => Some((key, version.id)),
-                ListedVersion::Prefix(_) => None,
-            }));
+            let mut page = self.coordinator.list_versions(self.bucket, &query).await?;
+            all.extend(page.take_versions().map(|it| (it.key, it.version.id)));
             match page.next {
                 Some((name, _)) => {
                     query.after = AfterVersion::Key(After::Prefix(format!("{name}\0")))

@@ -188,19 +188,12 @@ async fn page<'a>(
 }
 
 fn version_entry(listed: ListedVersion, pass: Pass) -> Option<DeleteEntry> {
-    let ListedVersion::Version {
-        key,
-        version,
-        original_id,
-        is_latest,
-        ..
-    } = listed
-    else {
+    let ListedVersion::Version(it) = listed else {
         return None;
     };
-    let id = VersionId::of(version, original_id.as_deref());
-    let is_due = !is_latest || pass != Pass::DeleteOlderVersions;
-    is_due.then(|| entry(key, Some(id.as_str().to_owned())))
+    let id = VersionId::of(it.version, it.original_id.as_deref());
+    let is_due = !it.is_latest || pass != Pass::DeleteOlderVersions;
+    is_due.then(|| entry(it.key, Some(id.as_str().to_owned())))
 }
 
 fn entry(key: String, version_id: Option<String>) -> DeleteEntry {

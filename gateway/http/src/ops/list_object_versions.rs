@@ -121,7 +121,7 @@ async fn add_versions(
         .list_versions(bucket, &query)
         .await?;
     let original_id = match found.entries.last() {
-        Some(ListedVersion::Version { original_id, .. }) => original_id.clone(),
+        Some(ListedVersion::Version(it)) => it.original_id.clone(),
         _ => None,
     };
     // A null version goes by its stored id here, because it may have moved by the time the next page is requested.
@@ -130,25 +130,18 @@ async fn add_versions(
         .map(|(key, id)| (key, original_id.or(id.map(id_text))));
     for entry in found.entries {
         match entry {
-            ListedVersion::Version {
-                key,
-                version,
-                original_id,
-                is_latest,
-                object,
-                ..
-            } => page.versions.push(VersionEntry {
-                id: VersionId::of(version, original_id.as_deref())
+            ListedVersion::Version(it) => page.versions.push(VersionEntry {
+                id: VersionId::of(it.version, it.original_id.as_deref())
                     .as_str()
                     .to_owned(),
-                is_latest,
-                what: match object {
+                is_latest: it.is_latest,
+                what: match it.object {
                     Some((summary, _)) => {
-                        VersionEntryKind::Object(listed(key, summary, bucket, true))
+                        VersionEntryKind::Object(listed(it.key, summary, bucket, true))
                     }
                     None => VersionEntryKind::Marker {
-                        key,
-                        last_modified_ms: bucket.listed_time_ms(version.made_ms),
+                        key: it.key,
+                        last_modified_ms: bucket.listed_time_ms(it.version.made_ms),
                         owner: owner(&bucket.owner),
                     },
                 },

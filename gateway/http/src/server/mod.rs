@@ -80,12 +80,7 @@ impl Gateway {
         });
         let (catalog, replicator) = (self.catalog().clone(), self.replicator().clone());
         jobs.spawn("snapshot-schedule", shutdown, move || {
-            let replicator = replicator.clone();
-            let completeness: ringfort_lifecycle::Completeness = Box::new(move |bucket| {
-                let replicator = replicator.clone();
-                Box::pin(async move { replicator.complete_before_ms(&bucket).await })
-            });
-            ringfort_lifecycle::run_snapshot_schedules(catalog.clone(), completeness)
+            ringfort_lifecycle::run_snapshot_schedules(catalog.clone(), replicator.clone())
         });
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());

@@ -6,9 +6,7 @@
 use super::{Expiry, is_due, is_removable};
 use crate::record::Removed;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{
-    Edited, IfHeld, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, WriteError,
-};
+use ringfort_coordinator::{Edited, IfHeld, Missing, REMOVALS_MAX, VersionEdit, WriteError};
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_objects::history::awaits_replication;
 use ringfort_ring::ballot::Ballot;
@@ -165,16 +163,12 @@ impl Expiry<'_> {
         let reference = self.bucket.reference;
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
-        for OlderVersion {
-            version,
-            object,
-            stamp,
-        } in found.await?
-        {
+        for listed in found.await? {
+            let (version, stamp) = (listed.version, listed.stamp);
             let since_ms = coordinator
                 .noncurrent_since_ms(reference, key, version)
                 .await?;
-            let size = object.map(|(summary, _)| summary.size);
+            let size = listed.object.map(|(summary, _)| summary.size);
             page.push(ScannedVersion {
                 version,
                 size,

@@ -218,6 +218,7 @@ impl DamageLog {
         suspicion: &Suspicion,
     ) -> Result<Option<KeyState>, ReadError> {
         let (coordinator, bucket, key) = (self.coordinator(), bucket.reference, &suspicion.key);
+        let bucket = bucket.with_hidden();
         let id = match suspicion.version {
             SuspectedVersion::Newest => {
                 let row = RowKey::object(bucket.id, key.clone());
@@ -227,11 +228,7 @@ impl DamageLog {
             SuspectedVersion::OwnedBy(owner) => coordinator.version_of(bucket, key, owner).await?,
         };
         match id {
-            Some(id) => {
-                coordinator
-                    .read_version(bucket.with_hidden(), key, id)
-                    .await
-            }
+            Some(id) => coordinator.read_version(bucket, key, id).await,
             None => Ok(None),
         }
     }

@@ -47,14 +47,6 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// The bytes of a [`ReplicaBody::Sealed`], and how many there are.
-    pub async fn read_sealed(
-        &self,
-        version: &ObjectVersion,
-    ) -> Result<(u64, BodyStream), OperationError> {
-        self.read_sealed_chunks(version, 0..usize::MAX).await
-    }
-
     /// How many bytes of the object each chunk of a [`ReplicaBody::Sealed`] holds.
     #[boxed]
     pub async fn sealed_chunk_sizes(
@@ -66,7 +58,7 @@ impl ObjectHandle<'_> {
         Ok(sizes.map(u64::from).collect())
     }
 
-    /// As [`Self::read_sealed`], for those of these chunks that it has.
+    /// The bytes of those of these chunks that a [`ReplicaBody::Sealed`] has, and how many there are.
     #[boxed]
     pub async fn read_sealed_chunks(
         &self,

@@ -91,6 +91,8 @@ impl Objects {
         if request.is_preview {
             page.total_bytes = u64::try_from(cursor.copies.1).ok();
             page.warning = (!fits(cursor.copies)).then(|| OVER_QUOTA.to_owned());
+        } else if cursor.lacks_room {
+            page.warning = Some("no key was deleted, because some copies lacked room".to_owned());
         } else if let Some(it) = pinned.filter(|_| !cursor.has_failed)
             && let Err(error) = self.catalog.pin_snapshot(bucket, it, &reader, false).await
         {

@@ -7,7 +7,7 @@ use super::run::Report;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_coordinator::{AfterVersion, ListedVersion, VersionQuery};
+use ringfort_coordinator::{AfterVersion, FoundVersion, ListedVersion, VersionQuery};
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{Objects, System};
@@ -122,7 +122,8 @@ async fn rewrite_some(
         .ok()?
         .entries;
     for _ in 0..listed.len().min(4) {
-        let ListedVersion::Version { key, version, .. } = &listed[random.index(listed.len())]
+        let ListedVersion::Version(FoundVersion { key, version, .. }) =
+            &listed[random.index(listed.len())]
         else {
             continue;
         };
@@ -134,6 +135,7 @@ async fn rewrite_some(
         let rewrite = rewrite_version(
             object,
             &id,
+            None,
             random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]),
         );
         // Some stop halfway, as when a lease is lost.

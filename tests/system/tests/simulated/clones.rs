@@ -20,7 +20,9 @@ const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow
 impl Store {
     async fn take_snapshot(&self) -> Snapshot {
         let (gateway, bucket) = (self.gateway(), self.bucket().await);
-        let taken = gateway.catalog().create_snapshot(&bucket, "then", true);
+        let taken = gateway
+            .catalog()
+            .create_snapshot(&bucket, "then", true, None);
         taken.await.unwrap()
     }
 
@@ -151,7 +153,7 @@ fn a_clone_keeps_its_source_and_has_readable_objects() {
             },
         );
         catalog
-            .create_snapshot(&bucket, "later", true)
+            .create_snapshot(&bucket, "later", true, None)
             .await
             .unwrap();
         catalog

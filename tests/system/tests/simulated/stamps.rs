@@ -125,7 +125,10 @@ impl Store {
 
     async fn take(&self, name: &str) -> Snapshot {
         let (catalog, bucket) = (self.gateway.catalog(), self.bucket().await);
-        catalog.create_snapshot(&bucket, name, false).await.unwrap()
+        catalog
+            .create_snapshot(&bucket, name, false, None)
+            .await
+            .unwrap()
     }
 
     async fn delete(&self, snapshot: &Snapshot) {
@@ -245,13 +248,13 @@ fn nothing_takes_a_version_from_a_snapshot() {
             store.set_versioning(Versioning::Suspended).await
         ));
         assert!(is_refused(catalog.delete_bucket(&bucket).await));
-        let twice = catalog.create_snapshot(&bucket, "first", false).await;
+        let twice = catalog.create_snapshot(&bucket, "first", false, None).await;
         assert_eq!(twice, Err(SnapshotError::Exists));
         store.delete(&second).await;
         store.delete(&again).await;
         store.remove("k", &third).await.unwrap();
         store.set_versioning(Versioning::Suspended).await.unwrap();
-        let suspended = catalog.create_snapshot(&bucket, "late", false).await;
+        let suspended = catalog.create_snapshot(&bucket, "late", false, None).await;
         assert_eq!(suspended, Err(SnapshotError::NotVersioned));
     });
 }

@@ -4,7 +4,9 @@ use crate::clients::inventory::Inventory;
 use crate::whole::part::Run;
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::damage::DamagedVersion;
-use ringfort_coordinator::{AfterVersion, BucketRef, Coordinator, ListedVersion, VersionQuery};
+use ringfort_coordinator::{
+    AfterVersion, BucketRef, Coordinator, FoundVersion, ListedVersion, VersionQuery,
+};
 use ringfort_gateway::Gateway;
 use ringfort_kms::{Envelope, KeyVersion};
 use ringfort_ring::ballot::Ballot;
@@ -87,13 +89,13 @@ async fn versions_of(gateway: &Gateway, name: &BucketName) -> Result<Vec<Counted
         };
         let page = coordinator.list_versions(bucket, &query).await?;
         for entry in page.entries {
-            let ListedVersion::Version {
+            let ListedVersion::Version(FoundVersion {
                 key,
                 version,
                 original_id,
                 object: Some(_),
                 ..
-            } = entry
+            }) = entry
             else {
                 continue;
             };

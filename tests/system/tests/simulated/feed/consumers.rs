@@ -265,7 +265,7 @@ fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
         );
         let object = gateway.objects().object(&System, &bucket, &key);
         assert_ne!(
-            Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
+            Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
                 .await
                 .unwrap(),
             RewriteOutcome::Unchanged

@@ -85,6 +85,7 @@ fn parts_checksums_and_encryption_arrive_and_outlast_a_rewrite() {
                 let rewritten = rewrite_version(
                     object,
                     &VersionId::parse(id).unwrap(),
+                    None,
                     RewriteAction::Reencrypt,
                 )
                 .await;

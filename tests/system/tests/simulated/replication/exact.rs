@@ -221,7 +221,7 @@ fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
             gateway.catalog().require_bucket("bucket").await.unwrap(),
         );
         catalog
-            .create_snapshot(&bucket, "one", false)
+            .create_snapshot(&bucket, "one", false, None)
             .await
             .unwrap();
         here.send(&format!("DELETE /bucket/key?versionId={id}"), "")

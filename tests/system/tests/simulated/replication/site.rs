@@ -350,7 +350,7 @@ fn the_sites_schedule_covers_a_new_bucket_and_outlasts_its_deletion() {
         for site in [&here, &there] {
             site.gateway()
                 .catalog()
-                .set_pair_schedule(Some(schedule))
+                .set_site_schedule(Some(schedule))
                 .await
                 .unwrap();
         }

@@ -106,7 +106,9 @@ fn a_survivor_that_missed_the_swap_still_has_the_old_body() {
         pass_seconds(100).await;
         store.check(&id, CHUNKED, false).await;
         assert_eq!((store.copies(&old), store.copies(&new)), (1, 0));
-        let outcome = rewrite_version(store.object(), &id, Encrypt).await.unwrap();
+        let outcome = rewrite_version(store.object(), &id, None, Encrypt)
+            .await
+            .unwrap();
         assert_eq!(outcome, Rewritten);
         store.check(&id, CHUNKED, true).await;
     });

@@ -273,7 +273,7 @@ fn a_version_that_only_a_snapshot_shows_is_rewritten_and_uses_its_key() {
         let id = store.put(CHUNKED).await;
         store
             .catalog
-            .create_snapshot(&store.bucket, "one", false)
+            .create_snapshot(&store.bucket, "one", false, None)
             .await
             .unwrap();
         let marker = store.send(Method::DELETE, KEY, &[], "").await;

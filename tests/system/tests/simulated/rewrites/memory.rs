@@ -46,7 +46,10 @@ fn a_sealed_replica_takes_memory_but_never_waits_for_it() {
         let version = object.find(Some(&id), true).await.unwrap();
         let chunk = *version.head.body.named_chunks().next().unwrap();
         let export = async || {
-            let (_, sealed) = object.read_sealed(&version).await.unwrap();
+            let (_, sealed) = object
+                .read_sealed_chunks(&version, 0..usize::MAX)
+                .await
+                .unwrap();
             sealed.try_collect::<Vec<_>>().await.unwrap()
         };
         pass_seconds(3).await;

@@ -194,7 +194,7 @@ fn a_download_with_a_customer_key_outlasts_a_relocation() {
             .unwrap();
         let download = object.read(&version, 0..40_000).await.unwrap();
         store.set_code("STANDARD", "2+1").await;
-        rewrite_version(object, &id, Relocate).await.unwrap();
+        rewrite_version(object, &id, None, Relocate).await.unwrap();
         pass_seconds(15).await;
         assert_eq!(store.copies(&version.head), 0);
         let parts: Vec<Bytes> = download.try_collect().await.unwrap();

@@ -72,9 +72,11 @@ fn an_abandoned_rewrite_expires_and_cannot_be_swapped_in() {
 fn a_late_swap_neither_undoes_another_rewrite_nor_revives_a_version() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
-        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, None, Encrypt)
+            .await
+            .unwrap();
         let stale = store.head(&id).await;
-        rewrite_version(store.object(), &id, Reencrypt)
+        rewrite_version(store.object(), &id, None, Reencrypt)
             .await
             .unwrap();
         assert_eq!(
@@ -160,7 +162,9 @@ fn the_row_that_a_promotion_left_is_encrypted_too() {
             .await;
         pass_seconds(1).await;
         assert_eq!(store.unencrypted_rows(), 6);
-        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, None, Encrypt)
+            .await
+            .unwrap();
         assert_eq!(store.unencrypted_rows(), 0);
         assert_eq!(store.get(&id).await.body, body(INLINE));
     });
@@ -202,7 +206,9 @@ fn a_reader_never_pairs_an_inline_amendment_with_a_rewritten_row() {
         let (id, _) = (store.put(INLINE).await, store.put(1).await);
         store.label(&id, "tagging", TAGS).await;
         let earlier = store.object().state().await.unwrap();
-        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, None, Encrypt)
+            .await
+            .unwrap();
         let (head, bucket) = (store.head(&id).await, store.bucket.reference);
         let row = RowKey::object(bucket.id, store.key.row_of(head.version));
         let later = store
@@ -232,7 +238,7 @@ fn a_download_outlasts_rewrites_but_not_a_deletion() {
         let doomed = object.read(&version, 0..100_000).await.unwrap();
         let mut read = Vec::new();
         for until in [40_000, usize::MAX] {
-            rewrite_version(object, &id, Reencrypt).await.unwrap();
+            rewrite_version(object, &id, None, Reencrypt).await.unwrap();
             pass_seconds(10).await;
             while read.len() < until
                 && let Some(bytes) = download.try_next().await.unwrap()
@@ -252,7 +258,9 @@ fn encrypting_draws_a_fresh_data_key() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
         let bare = store.head(&id).await.body.key().unwrap().bare().unwrap();
-        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, None, Encrypt)
+            .await
+            .unwrap();
         let envelope =
             ringfort_kms::Envelope::decode(store.head(&id).await.body.envelope().unwrap()).unwrap();
         let fresh = store.catalog.kms().open(&envelope, None).await.unwrap();

@@ -14,7 +14,9 @@ impl Store {
         let (coordinator, began) = (self.objects.coordinator(), Instant::now());
         let earlier = 3 * coordinator.background_floor_bytes_per_s();
         coordinator.rewrite_limiter().give_way(earlier).await;
-        rewrite_version(self.object(), id, Reencrypt).await.unwrap();
+        rewrite_version(self.object(), id, None, Reencrypt)
+            .await
+            .unwrap();
         began.elapsed().as_secs()
     }
 }

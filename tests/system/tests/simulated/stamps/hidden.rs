@@ -97,6 +97,7 @@ fn only_earlier_snapshots_show_a_hidden_version_and_it_goes_with_them() {
         );
         assert_eq!((store.count_versions().await, store.usage().await), (3, 5));
         assert_eq!(store.current("k").await, "good");
+        assert_eq!(store.shown(&first).await, "k=bad old=null");
 
         // It stays hidden below a newer version, and is not promoted after that.
         let newer = store.put("k", "newer").await;

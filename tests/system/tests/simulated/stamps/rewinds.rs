@@ -54,7 +54,7 @@ impl Store {
         let snapshot = self
             .gateway
             .catalog()
-            .create_snapshot(&bucket, "good", true)
+            .create_snapshot(&bucket, "good", true, None)
             .await;
         self.erase("k", &id).await;
         self.erase("old", "null").await;
@@ -113,7 +113,10 @@ fn a_restore_keeps_its_source_until_it_succeeds_or_has_been_idle_for_a_day() {
             let (catalog, stale) = (store.gateway.catalog(), store.bucket().await);
             let first = store.page(None, false).await;
             for name in ["later", "latest"] {
-                catalog.create_snapshot(&stale, name, true).await.unwrap();
+                catalog
+                    .create_snapshot(&stale, name, true, None)
+                    .await
+                    .unwrap();
             }
             let schedule = SnapshotSchedule {
                 every_seconds: 10_000_000,

@@ -313,7 +313,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             VersionId::Id(version.id.clone()),
         );
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
             .await
             .unwrap();
         let current = store.send("HEAD /bucket/k", &[], "").await;
@@ -333,7 +333,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             .rotate(&master, None, false)
             .await
             .unwrap();
-        Box::pin(rewrite_version(object, &id, RewriteAction::Rewrap))
+        Box::pin(rewrite_version(object, &id, None, RewriteAction::Rewrap))
             .await
             .unwrap();
         let after = store.head(&version).await;
@@ -353,7 +353,10 @@ fn replication_gets_the_same_ciphertext_from_the_tier_as_from_the_nodes() {
             let mut found = object.find(None, true).await.unwrap();
             let described = object.describe_replica(&mut found).await.unwrap();
             assert!(matches!(described.body, ReplicaBody::Sealed { .. }));
-            let (length, sealed) = object.read_sealed(&found).await.unwrap();
+            let (length, sealed) = object
+                .read_sealed_chunks(&found, 0..usize::MAX)
+                .await
+                .unwrap();
             (
                 length,
                 sealed.try_collect::<Vec<_>>().await.unwrap().concat(),
@@ -447,7 +450,7 @@ fn a_body_with_a_new_name_asks_for_a_backup_that_begins_afterwards() {
         tiers.stores().begin_backup(&bucket.name).await.unwrap();
         let (key, id) = (ObjectKey::parse("k").unwrap(), VersionId::Id(version.id));
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
             .await
             .unwrap();
         tiers.stores().end_backup(&bucket.name).await.unwrap();
@@ -477,7 +480,7 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         let key = ObjectKey::parse("k").unwrap();
         let id = VersionId::parse(&version.id).unwrap();
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
             .await
             .unwrap();
         assert_eq!(back_up().await, ["bucket"]);
@@ -497,7 +500,7 @@ fn a_snapshot_keeps_a_body_that_moves_to_a_tier() {
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
         let catalog = gateway.catalog();
         let snapshot = catalog
-            .create_snapshot(&bucket, "one", false)
+            .create_snapshot(&bucket, "one", false, None)
             .await
             .unwrap();
         store.send("DELETE /bucket/k", &[], "").await;
@@ -529,7 +532,7 @@ fn a_hidden_body_stays_in_its_tier_until_a_drain_and_a_locked_one_is_not_hidden(
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
         gateway
             .catalog()
-            .create_snapshot(&bucket, "one", false)
+            .create_snapshot(&bucket, "one", false, None)
             .await
             .unwrap();
         store.put("locked", 2, &[]).await;
