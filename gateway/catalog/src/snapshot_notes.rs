@@ -57,9 +57,9 @@ impl Catalog {
             return Ok(found);
         };
         let wanted = match bucket.follows_site() {
-true => self.site_schedule().await?,
-false => None,
-};
+            true => self.site_schedule().await?,
+            false => None,
+        };
         if wanted.is_some() && bucket.versioning != Versioning::Enabled {
             self.set_versioning(bucket, Versioning::Enabled).await?;
         } else if bucket.snapshots.notes.site_schedule == wanted {

@@ -117,13 +117,17 @@ async fn rewrite_some(
     };
     let listed = catalog
         .coordinator()
-        .list_versions(bucket.reference, &query)
+        .list_versions(bucket.reference.with_hidden(), &query)
         .await
         .ok()?
         .entries;
     for _ in 0..listed.len().min(4) {
-        let ListedVersion::Version(FoundVersion { key, version, .. }) =
-            &listed[random.index(listed.len())]
+        let ListedVersion::Version(FoundVersion {
+            key,
+            version,
+            stamp,
+            ..
+        }) = &listed[random.index(listed.len())]
         else {
             continue;
         };
@@ -135,7 +139,7 @@ async fn rewrite_some(
         let rewrite = rewrite_version(
             object,
             &id,
-            None,
+            stamp.is_hidden.then_some(version.id),
             random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]),
         );
         // Some stop halfway, as when a lease is lost.

@@ -1,11 +1,12 @@
 //! Snapshots of the main bucket, which an operator and a schedule take and delete under faults.
 //!
-//! - `writer`: chains of writes, beside the model's keys; `chain`: what a snapshot may show of one;
+//! - `writer`: chains of writes, beside the model's keys; `chain`: what a snapshot may show of one; `hidden`: deletes what it holds;
 //! - `operator`: takes, inspects and deletes snapshots; `rewind`: restores one; `reader`: looks at them through S3.
 //!
 //! The check ends by deleting all snapshots, so the later checks see that rules resume and that all space returns.
 
 mod chain;
+pub(super) mod hidden;
 mod operator;
 mod reader;
 mod rewind;
@@ -90,6 +91,7 @@ impl Part for Snapshots {
                     .await?;
                 insist(async || delete_all(&admins, true).await).await?;
             }
+            report.check(Promise::SpaceReturns, hidden::await_freed(run).await);
             Ok(())
         })
     }

@@ -6,6 +6,7 @@ use crate::clients::body;
 use crate::clients::client::{Client, Conditional, Request};
 use crate::random::{Random, mix};
 use crate::recorded::line::Outcome;
+use crate::whole::feature::Feature;
 use crate::whole::objects::{MAIN, THINNED};
 use crate::whole::part::Run;
 use bytes::Bytes;
@@ -59,7 +60,7 @@ impl Writer {
         while !*stop.borrow() {
             let slot = &mut slots[self.random.index(3)];
             // Keys and folders also appear after a snapshot was taken.
-            if !self.change(slot).await || self.random.chance(40) {
+            if !self.change(run, slot).await || self.random.chance(40) {
                 *slot = self.new_slot(slot.folder);
             }
             let pause_ms = self.random.pick(&[1, 30, 300]);
@@ -79,7 +80,7 @@ impl Writer {
     }
 
     /// Returns whether the key's state is still known.
-    async fn change(&mut self, slot: &mut Slot) -> bool {
+    async fn change(&mut self, run: Run<'_>, slot: &mut Slot) -> bool {
         let path = format!("/{MAIN}/{}", slot.name);
         let (action, count) = (self.random.weighted(&[5, 2, 3]), slot.versions.len());
         let removed = match (action, slot.folder) {
@@ -101,8 +102,16 @@ impl Writer {
         };
         let gateway = self.random.index(self.client.cluster().gateways());
         let exchange = self.client.ask(gateway, request).await;
-        let (returned, outcome) = exchange.outcome(Conditional::No);
+        let (mut returned, mut outcome) = exchange.outcome(Conditional::No);
         let answer = exchange.answer.ok();
+        // With two sites, the bucket may have stopped taking writes by now.
+        if let Some((id, answer)) = id.as_ref().zip(answer.as_ref())
+            && answer.code() == "AccessDenied"
+            && !run.settings.has(Feature::TwoSites)
+            && let Some(erased) = super::hidden::erase(run, gateway, &slot.name, id).await
+        {
+            (returned, outcome) = (Some(run.clients.stamp()), erased);
+        }
         let created = answer.as_ref().and_then(|it| it.header("x-amz-version-id"));
         let is_known = match (outcome, removed, created) {
             (Outcome::No | Outcome::Refused, ..) => return true,

@@ -170,7 +170,7 @@ impl Mirror<'_> {
     }
 
     /// Returns `false` if something holds the version, if it has expired, or if it is a marker, which has no labels.
-    async fn change(
+    pub(super) async fn change(
         &self,
         method: Method,
         (key, id): &VersionName,

@@ -4,7 +4,7 @@
 //! sites switch or have an accident, all in a drawn order.
 //!
 //! - `actions`, `identities`: what changes; `provisions`: what the second site may lack; `webhook`: who hears of it;
-//! - `accidents`: promotions and rollbacks; `remedies`: what an operator does about a link that is stuck;
+//! - `accidents`: promotions and rollbacks; `purge`: a stolen key; `remedies`: what an operator does about a link that is stuck;
 //! - `view`: what clients read; `causes`: why that may differ.
 
 mod accidents;
@@ -12,6 +12,7 @@ mod actions;
 mod causes;
 mod identities;
 mod provisions;
+mod purge;
 mod remedies;
 mod view;
 mod webhook;
@@ -30,6 +31,7 @@ use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::settings::LIFECYCLE_DAY;
+use crate::whole::snapshots::hidden::await_freed;
 use crate::whole::stores::commands::repeat;
 use crate::whole::stores::contents::Contents;
 use causes::Causes;
@@ -37,6 +39,7 @@ use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::replication::{GetLinks, LinkAction};
 use ringfort_admin_api::rewrite::RewriteKind;
 use ringfort_admin_api::site::SITE_REMOTE;
+use ringfort_admin_api::snapshot::DeleteSnapshotHold;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
@@ -106,6 +109,9 @@ impl<'a> Mirror<'a> {
 
     async fn operate(&mut self) -> Result<(), String> {
         Box::pin(self.begin()).await?;
+        if self.pair.sends_deletions.get() && self.run.settings.final_level().0 >= 5 {
+            Box::pin(self.purge()).await?;
+        }
         for _ in 0..self.random.between(1, 2) {
             self.act().await?;
             let event =
@@ -126,7 +132,14 @@ impl<'a> Mirror<'a> {
         self.check_announcements();
         self.set("notification", actions::document("notification", false, 0))
             .await?;
-        remedies::drop_snapshots(self.leader()).await
+        remedies::drop_snapshots(self.leader()).await?;
+        let release = || DeleteSnapshotHold {
+            name: MAIN.to_owned(),
+        };
+        self.leader().admins.insist(release).await?;
+        self.pair
+            .check(Promise::SpaceReturns, await_freed(self.run).await);
+        Ok(())
     }
 
     async fn begin(&mut self) -> Result<(), String> {
