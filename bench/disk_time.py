@@ -135,7 +135,7 @@ def rebuild(server: Server, kind: str, readers: int, small: int) -> tuple[list[C
     def forget() -> int:
         """Keeps the readers cold, as they are in a store that is far larger than memory."""
         while not ended.wait(2):
-            for segment in (it for folder in server.folders for it in folder.rglob("*.seg")):
+            for segment in (it for folder in server.folders for it in folder.rglob("segment-*")):
                 with suppress(FileNotFoundError), segment.open() as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         return 0
