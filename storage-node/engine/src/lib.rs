@@ -95,6 +95,7 @@ struct Inner {
     rows_room: Arc<Semaphore>,
     limits: limits::Limits,
     horizon_found: Timestamp,
+    prefetched_to: Mutex<(u64, u64)>,
     used_at: Mutex<Instant>,
 }
 

@@ -216,6 +216,7 @@ impl Engine {
             rows_room: Arc::new(Semaphore::new(room)),
             limits: Limits::new(options.reads_at_once),
             horizon_found,
+            prefetched_to: Mutex::default(),
             used_at: Mutex::new(tokio::time::Instant::now()),
             checkpointer: Arc::clone(&checkpointer),
             store,

@@ -310,7 +310,10 @@ impl Inner {
             let end = at.record_len() - u64::from(at.payload_len.saturating_sub(range.end));
             let skip = u64::from(range.start) * u64::from(range.start > NEAR_HEAD_BYTES);
             let (from, len) = (at.position.offset + skip, end.saturating_sub(skip));
-            segment.file.prefetch(from, len);
+            // Held meanwhile, so that the disk gets one range after the other.
+            let mut reached = self.prefetched_to.lock();
+            let gap = bridge(&mut reached, (segment.number, from), len);
+            segment.file.prefetch(from - gap, len + gap);
         }
     }
 
@@ -329,6 +332,21 @@ impl Inner {
             Some((chunk, None)) => Err(corrupt("a chunk", &chunk.location)),
         }
     }
+}
+
+/// How much to read before a long range, to continue from the segment and offset `reached`. Neighbouring fragments often arrive in
+/// the wrong order, and reading through one costs about as much as seeking past it.
+fn bridge(reached: &mut (u64, u64), (segment, from): (u64, u64), len: u64) -> u64 {
+    const GAP_BYTES_MAX: u64 = 2100 << 10;
+    if len < GAP_BYTES_MAX / 4 {
+        return 0;
+    }
+    let is_near = reached.0 == segment && reached.1.abs_diff(from) <= 2 * GAP_BYTES_MAX;
+    let before = if is_near { reached.1 } else { from };
+    *reached = (segment, before.max(from + len));
+    from.checked_sub(before)
+        .filter(|gap| *gap <= GAP_BYTES_MAX)
+        .unwrap_or(0)
 }
 
 /// If the segment is missing, the row still exists but its body is unreadable.
@@ -376,6 +394,24 @@ mod tests {
     use ringfort_ring::id::{ClusterId, DiskId, Epoch};
     use ringfort_types::id::OperationId;
     use ringfort_types::manifest::BodyOwner;
+
+    #[test]
+    fn a_download_reads_through_one_skipped_fragment() {
+        let mut reached = (0, 0);
+        let reads = [
+            (1, 2),
+            (1, 6),
+            (1, 4),
+            (1, 8),
+            (1, 14),
+            (2, 18),
+            (2, 0),
+            (2, 4),
+        ];
+        let gaps = reads.map(|(it, mib)| bridge(&mut reached, (it, mib << 20), 2 << 20) >> 20);
+        assert_eq!(gaps, [0, 2, 0, 0, 0, 0, 0, 2]);
+        assert_eq!(bridge(&mut reached, (2, 7 << 20), 64 << 10), 0);
+    }
 
     /// Whatever took the file, and whatever the index says: who reads is told that the bytes are not here.
     #[test]
