@@ -93,6 +93,8 @@ pub struct State {
 pub(crate) struct Counters {
     /// Whether compaction's last check found space to reclaim.
     pub(crate) is_reclaiming: AtomicBool,
+    /// Whether a walk has shown that no record is in a segment that is gone.
+    pub(crate) has_all_segments: AtomicBool,
     pub commits: AtomicU64,
     pub records: AtomicU64,
     pub(crate) bytes_appended: AtomicU64,

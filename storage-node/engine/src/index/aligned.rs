@@ -32,7 +32,7 @@ pub(super) struct AlignedFile {
 struct Checksums {
     /// By block, in whole pages.
     all: Vec<[u8; 4]>,
-    /// The first block of each page that has changed.
+    /// The blocks written since the last sync.
     unwritten: BTreeSet<usize>,
 }
 
@@ -61,7 +61,11 @@ fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Resul
 }
 
 /// Checks the blocks of one page of checksums against what is on the disk, in a file of either format. `None` past its end.
-pub(super) fn is_piece_whole(file: &dyn DiskFile, piece: usize) -> io::Result<Option<bool>> {
+pub(super) fn is_piece_whole(
+    file: &dyn DiskFile,
+    open: Option<&AlignedFile>,
+    piece: usize,
+) -> io::Result<Option<bool>> {
     let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
     file.read_exact_at(0, &mut magic)?;
     let (blocks, at, len) = match magic {
@@ -83,9 +87,12 @@ pub(super) fn is_piece_whole(file: &dyn DiskFile, piece: usize) -> io::Result<Op
         return Ok(Some(blocks.all(|(number, it)| is_whole(number, it))));
     }
     file.read_exact_at(checksums_at(first), &mut sums)?;
-    Ok(Some(blocks.zip(sums.chunks(4)).all(
-        |((number, it), sum)| trailer(number, it).starts_with(sum) || it == [0; DATA_LEN],
-    )))
+    // redb also writes blocks after a commit's last sync. Nothing durable refers to those.
+    let is_new = |at| open.is_some_and(|it| it.checksums.lock().unwritten.contains(&at));
+    let mut blocks = blocks.zip(sums.chunks(4)).zip(first..);
+    Ok(Some(blocks.all(|(((number, it), sum), at)| {
+        trailer(number, it).starts_with(sum) || it == [0; DATA_LEN] || is_new(at)
+    })))
 }
 
 impl AlignedFile {
@@ -137,11 +144,14 @@ impl AlignedFile {
     /// Must precede each sync. Readers do not wait for it.
     pub(super) fn write_checksums(&self) -> io::Result<()> {
         let unwritten = std::mem::take(&mut self.checksums.lock().unwritten);
-        unwritten.into_iter().try_for_each(|first| {
-            let page = self.checksums.lock().all[first..][..SUMS_PER_PAGE].concat();
-            self.file
-                .write_all_at(checksums_at(first), &[IoSlice::new(&page)])
-        })
+        let pages = unwritten.into_iter().map(|it| it - it % SUMS_PER_PAGE);
+        BTreeSet::from_iter(pages)
+            .into_iter()
+            .try_for_each(|first| {
+                let page = self.checksums.lock().all[first..][..SUMS_PER_PAGE].concat();
+                self.file
+                    .write_all_at(checksums_at(first), &[IoSlice::new(&page)])
+            })
     }
 }
 
@@ -167,7 +177,7 @@ impl DiskFile for AlignedFile {
             let sum = checksums.all.get_mut(number);
             sum.ok_or(io::ErrorKind::UnexpectedEof)?
                 .copy_from_slice(&block[1][..4]);
-            checksums.unwritten.insert(number - number % SUMS_PER_PAGE);
+            checksums.unwritten.insert(number);
         }
         Ok(())
     }
@@ -184,7 +194,7 @@ impl DiskFile for AlignedFile {
         let blocks = to_usize(len_bytes / BLOCK_LEN as u64)?;
         self.file.set_len(block_at(blocks))?;
         let mut checksums = self.checksums.lock();
-        checksums.unwritten.retain(|first| *first < blocks);
+        checksums.unwritten.retain(|it| *it < blocks);
         checksums
             .all
             .resize(blocks.next_multiple_of(SUMS_PER_PAGE), [0; 4]);

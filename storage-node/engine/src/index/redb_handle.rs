@@ -59,7 +59,7 @@ pub(super) struct DatabaseHandle {
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     pub(super) file: Arc<dyn DiskFile>,
-    pub(super) is_aligned: bool,
+    pub(super) aligned: Option<Arc<AlignedFile>>,
     hold: Arc<FileLease>,
     leaves_no_trace: bool,
 }
@@ -76,7 +76,7 @@ impl DatabaseHandle {
             AlignedFile::format(&*file).map_err(failed("format its file"))?;
         }
         let backend = RedbFile::open(&file, &hold).map_err(failed("open"))?;
-        let is_aligned = backend.aligned.is_some();
+        let aligned = backend.aligned.clone();
         let database = fenced("open", || {
             open(backend, cache_bytes).map_err(|error| judge(&hold, "open", error))
         })?;
@@ -85,7 +85,7 @@ impl DatabaseHandle {
             database,
             file,
             hold,
-            is_aligned,
+            aligned,
             leaves_no_trace: false,
         })
     }
@@ -106,7 +106,7 @@ impl DatabaseHandle {
         if !is_whole {
             return Err(doubt("the header of its file does not match its checksum"));
         }
-        let is_aligned = below.aligned.is_some();
+        let aligned = below.aligned.clone();
         let backend = RedbFileReread::new(below).map_err(failed("measure its file"))?;
         let database = fenced("open", || {
             open(backend, cache_bytes).map_err(failed("open"))
@@ -116,7 +116,7 @@ impl DatabaseHandle {
             database,
             file: Arc::clone(file),
             hold,
-            is_aligned,
+            aligned,
             leaves_no_trace: true,
         })
     }

@@ -264,8 +264,9 @@ impl Index for RedbIndex {
 
     fn is_piece_whole(&self, piece: usize) -> Option<bool> {
         let _writing = self.writing.lock();
-        let file = self.place().folder.open(INDEX_NAME);
-        let checked = file.and_then(|it| super::aligned::is_piece_whole(&*it, piece));
+        let checked = self.handle_to_read().ok().and_then(|it| {
+            super::aligned::is_piece_whole(&*it.file, it.aligned.as_deref(), piece).ok()
+        });
         // A walk tells whether the error matters.
         checked.unwrap_or(Some(false))
     }
@@ -273,7 +274,7 @@ impl Index for RedbIndex {
     fn file_facts(&self) -> Result<(u64, bool), IndexError> {
         let handle = self.handle_to_read()?;
         let len = handle.file_len().map_err(failed("measure its file"))?;
-        Ok((len, handle.is_aligned))
+        Ok((len, handle.aligned.is_some()))
     }
 
     fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError> {

@@ -24,6 +24,7 @@ use ringfort_wire::glance::{has_outbox, mentions_uploads};
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Entries checked per page.
@@ -267,7 +268,9 @@ impl Engine {
                 Some(true) => piece += 1,
                 Some(false) => break,
                 None => {
-                    return Ok(store.gone.is_empty() && (piece * PIECE_BYTES) as u64 > small_bytes);
+                    let is_complete =
+                        store.gone.is_empty() || store.counters.has_all_segments.load(Relaxed);
+                    return Ok(is_complete && (piece * PIECE_BYTES) as u64 > small_bytes);
                 }
             }
             next_turn().await;

@@ -59,6 +59,8 @@ impl Engine {
                     rotten.push(live.rotten);
                 }
             }
+            let has_all = &inner.store.counters.has_all_segments;
+            has_all.store(rotten.is_empty(), std::sync::atomic::Ordering::Relaxed);
             Ok(rotten)
         })
         .await

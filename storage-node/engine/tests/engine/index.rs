@@ -321,9 +321,10 @@ async fn a_scan_in_file_order_takes_few_seeks_and_notices_any_flipped_bit() {
         disk.set_seek_time(SEEK);
         assert_eq!(engine.scan_index_file().await, Ok(true));
         assert!(disk.simulated_time() < 8 * SEEK);
-        let last = disk.bytes("index.redb").unwrap().len() as u64 - 1;
-        // In an aligned file: its magic, the first checksum, and two blocks.
-        for at in [0, 4_096, last - 20_000, last] {
+        let bytes = disk.bytes("index.redb").unwrap();
+        let key = bytes.windows(7).position(|it| it == b"photos/").unwrap();
+        // In an aligned file: its magic, the first checksum, and a leaf.
+        for at in [0, 4_096, key as u64] {
             for is_whole in [false, true] {
                 assert!(disk.flip_bit("index.redb", at, 3));
                 assert_eq!(engine.scan_index_file().await, Ok(is_whole), "{at}");

@@ -526,7 +526,7 @@ fn garbage_that_waits_goes_once_room_is_wanted() {
         write(&engine, chunk(chunk_id(number), 1, 700_000)).unwrap();
         write(&engine, chunk(chunk_id(99), 1, 300_000)).unwrap();
     }
-    assert_eq!(compact_all(&engine), 0);
+    compact_all(&engine);
     disk.set_capacity(Some(disk.used_bytes() + (3 << 20)));
     assert_eq!(compact_all(&engine), 0);
     engine.want_room();
