@@ -39,18 +39,11 @@ impl Sites {
         &self,
         bucket: &Bucket,
     ) -> Result<(String, bool), SiteError> {
-        let (wanted, refused) = self.wanted_settings(&bucket.name).await?;
-        let setup = BucketSetup {
-            shards: None,
-            public_access_block: None,
-            policy: None,
-            ownership: None,
-            acl: None,
-            versioning: None,
-            replication: None,
-            snapshot_schedule: None,
-            ..wanted
-        };
+        let (mut setup, refused) = self.wanted_settings(&bucket.name).await?;
+        setup.shards = None;
+        for setting in LEFT_OUT {
+            setting.copy(&BucketSetup::default(), &mut setup);
+        }
         let sent = SentSettings {
             setup,
             has_own_quota: self.catalog.has_own_quota(bucket).await?,
