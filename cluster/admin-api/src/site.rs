@@ -172,9 +172,9 @@ pub struct SiteInfo {
 }
 
 impl SiteInfo {
-    /// What one of the sites lacks, of one bucket or of all, with the remedy.
+    /// What one of the sites lacks, of one bucket or of all, with the remedy. `follower` names the site that followed in the last comparison.
     #[must_use]
-    pub fn obstacle(&self, bucket: Option<&str>) -> Option<String> {
+    pub fn obstacle(&self, bucket: Option<&str>, follower: &str) -> Option<String> {
         let is_meant = |item: &str| bucket.is_none_or(|it| item.rsplit('/').next() == Some(it));
         let mut differences = self.differences.iter();
         let SiteDifference { kind, name, detail } =
@@ -183,8 +183,11 @@ impl SiteInfo {
             SiteDifferenceKind::Conflict => "the follower has something else under this name",
             _ => detail.trim_end_matches('.'),
         };
+        let site = name
+            .strip_prefix("leader/")
+            .map_or(follower, |_| "the leader");
         let remedy = "Mend that there, then run `ringfort site sync` at the leader";
-        Some(format!("{name} differs at one site: {why}. {remedy}"))
+        Some(format!("{name} differs at {site}: {why}. {remedy}"))
     }
 }
 

@@ -59,7 +59,10 @@ impl Sites {
         }
         self.work_in_turn(Task::Link).await?;
         let site = self.status().await?.site.ok_or(SiteError::Busy)?;
-        if let Some(why) = site.obstacle(bucket).filter(|_| !request.force) {
+        if let Some(why) = site
+            .obstacle(bucket, "the follower")
+            .filter(|_| !request.force)
+        {
             return Ok(Some((HandoverOutcome::Blocked, why)));
         }
         let why = format!("{} buckets wait for their link", site.buckets_unlinked);

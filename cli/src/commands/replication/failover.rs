@@ -95,7 +95,9 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let bucket = body.bucket.clone();
     let list = args.admin.call_strict(PostPromotion { body }).await?;
     let obstacle = match args.admin.client()?.call(GetSite {}).await {
-        Ok(status) => status.site.and_then(|it| it.obstacle(bucket.as_deref())),
+        Ok(status) => status
+            .site
+            .and_then(|it| it.obstacle(bucket.as_deref(), "this site")),
         Err(why) => Some(format!("cannot check whether settings are missing: {why}")),
     };
     if let Some(why) = obstacle {

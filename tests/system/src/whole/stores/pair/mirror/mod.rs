@@ -226,7 +226,7 @@ impl<'a> Mirror<'a> {
         self.note("hands over");
         repeat(async || match self.leader().hand_over(whole_site()).await {
             Ok(()) => Ok(()),
-            Err(why) if why.contains("differs at one site") => {
+            Err(why) if why.contains("Mend that there") => {
                 self.define_missing().await.and(Err(why))
             }
             Err(why) if why.contains(NAMES_KEYS) => {
