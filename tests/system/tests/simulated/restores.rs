@@ -203,6 +203,28 @@ fn a_move_between_the_copies_hides_nothing() {
     }
 }
 
+/// It has no chunks, whose handover would keep the rows too.
+#[test]
+fn a_former_member_keeps_its_rows_until_the_merge_has_ended() {
+    on_cluster_with(14, of(4, ""), async |cluster| {
+        weigh(&cluster, &[3], 0).await;
+        let mut backups = snapshots(&cluster, [0, 3]);
+        weigh(&cluster, &[3], 1 << 30).await;
+        weigh(&cluster, &[0], 0).await;
+        backups.extend(snapshots(&cluster, [1, 2]));
+        start_from(&cluster, &backups, false).await.unwrap();
+        let rows = || engine(&cluster, 0).stats().rows;
+        let before = rows();
+        assert!(before > 0);
+        cluster.world.network.lose_answers("Digests");
+        recover(&cluster, options()).await.unwrap();
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(rows(), before);
+        cluster.world.network.mend();
+        until(|| rows() == 0).await;
+    });
+}
+
 #[test]
 fn a_disk_that_had_left_brings_nothing_back() {
     on_cluster_with(3, of(4, ""), async |cluster| {
