@@ -201,6 +201,25 @@ def test_the_followers_snapshot_undoes_a_purge(tmp_path: Path, takes: str) -> No
             assert read_all(site.s3(), restored, keys) == keys
 
 
+def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:
+    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
+        s3 = first.s3()
+        s3.create_bucket(Bucket=BUCKET)
+        pair(first, second)
+        s3.put_object(Bucket=BUCKET, Key="key", Body=b"good")
+        bad = s3.put_object(Bucket=BUCKET, Key="key", Body=b"bad")["VersionId"]
+        settle(first)
+        s3.delete_object(Bucket=BUCKET, Key="key", VersionId=bad)
+        settle(first)
+        assert "replication-keys-differ" in [it["code"] for it in first.ringfort("doctor")["findings"]]
+        refused = first.run("replication", "failover", "--all")
+        assert refused.returncode == 1 and f"unsent {BUCKET} --erased" in refused.stderr, refused
+        (copy,) = second.ringfort("replication", "unsent", "--all", "--erased", "--fetch", tmp_path / "saved", "--discard")["changes"]
+        assert (tmp_path / "saved" / BUCKET / copy["file"]).read_bytes() == b"bad"
+        assert first.ringfort("replication", "failover", "--all")["warnings"] == []
+        assert read_all(second.s3(), BUCKET, ["key"]) == ["good"]
+
+
 def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:
     return in_parallel(lambda key: s3.get_object(Bucket=bucket, Key=key)["Body"].read().decode(), keys)
 

@@ -65,7 +65,7 @@ const COMMANDS: [pattern: string, place: string][] = [
   ["replication promote --all", control("Take over all buckets", "Replication")],
   ["replication promote", control("Take over", "Replication")],
   ["replication standby(?! --all)", control("Stand by", "Replication")],
-  ["replication (?:show|role|unsent)|remote list|site show", "the Replication page"],
+  ["replication (?:show|role|unsent(?!.* --erased))|remote list|site show", "the Replication page"],
   ["site create", "“Lead a site”"],
   ["site schedule", control("Schedule snapshots", "Replication")],
   ["site invite", "“Follow a site”"],

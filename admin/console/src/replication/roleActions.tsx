@@ -82,6 +82,9 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
             clients at {[...peers].join(", ")}.
             {paused_ms !== null && ` Writes were stopped for ${number(paused_ms / 1000)} s.`}
           </p>
+          {answer.warnings?.map((text) => (
+            <Remark key={text} tone="warn" text={text} />
+          ))}
           {staying.length > 0 && (
             <Remark tone="warn" text={`Not switched, because they are not replicated there: ${staying.join(", ")}.`} />
           )}

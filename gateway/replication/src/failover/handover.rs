@@ -25,7 +25,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// How long one try compares keys.
 const COMPARE_MAX: Duration = Duration::from_secs(10);
-const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: both need `ringfort layout apply --level 5`";
+const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: run `ringfort layout apply --level 5` at both sites";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Why a try has not ended the switch, worst first.
