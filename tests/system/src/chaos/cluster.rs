@@ -10,7 +10,6 @@ use super::tls::{Authority, Ports, YEAR};
 use super::tool;
 use crate::clients::cluster::AccessKey;
 use crate::clients::reach::Reach as _;
-use ringfort_tls::Trust;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
@@ -231,11 +230,11 @@ impl Cluster {
     /// Where S3 is spoken.
     pub(super) fn endpoints(&self) -> Ports {
         let addresses = self.gateways.iter().map(|gateway| at(gateway, S3_PORT));
-        Ports(addresses.collect(), self.trust().cloned())
+        Ports(addresses.collect(), self.trust().map(str::to_owned))
     }
 
-    fn trust(&self) -> Option<&Trust> {
-        self.authority.as_ref().map(|it| &it.trust)
+    fn trust(&self) -> Option<&str> {
+        self.authority.as_ref().map(|it| it.pem.as_str())
     }
 
     /// Waits until every process says that it is ready. A node whose disk was given up is not, before it has another.
@@ -459,9 +458,11 @@ fn at(machine: &Machine, port: u16) -> SocketAddr {
 }
 
 /// Whether `/health/ready` answers 200.
-fn is_ready(address: SocketAddr, trust: Option<&Trust>) -> bool {
+fn is_ready(address: SocketAddr, trust: Option<&str>) -> bool {
     let ask = async {
-        let mut stream = Ports(vec![address], trust.cloned()).connect(0).await?;
+        let mut stream = Ports(vec![address], trust.map(str::to_owned))
+            .connect(0)
+            .await?;
         let asked = format!("GET /health/ready HTTP/1.1\r\nhost: {address}\r\n\r\n");
         stream.write_all(asked.as_bytes()).await?;
         stream.flush().await?;

@@ -16,7 +16,7 @@ pub(super) const YEAR: Duration = Duration::from_hours(365 * 24);
 /// A certificate authority.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    pub(super) trust: Trust,
+    pub(super) pem: String,
 }
 
 fn text(error: impl ToString) -> String {
@@ -34,7 +34,7 @@ impl Authority {
         let pem = params.self_signed(&key).map_err(text)?.pem();
         Ok(Self {
             issuer: Issuer::new(params, key),
-            trust: Trust::only(pem.as_bytes()).map_err(text)?,
+            pem,
         })
     }
 
@@ -57,8 +57,8 @@ impl Authority {
     }
 }
 
-/// Ports that speak TLS if there is an authority to trust.
-pub(super) struct Ports(pub(super) Vec<SocketAddr>, pub(super) Option<Trust>);
+/// Ports that speak TLS if an authority's certificate is given.
+pub(super) struct Ports(pub(super) Vec<SocketAddr>, pub(super) Option<String>);
 
 impl Reach for Ports {
     fn gateways(&self) -> usize {
@@ -70,12 +70,14 @@ impl Reach for Ports {
     }
 
     fn connect(&self, gateway: usize) -> Connecting {
-        let (address, trust) = (self.0[gateway], self.1.clone());
+        let (address, pem) = (self.0[gateway], self.1.clone());
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             let host = address.ip().to_string();
-            Ok(match trust {
+            // Each connection has its own, because a resumed session checks no certificate.
+            let trust = pem.map(|it| Trust::only(it.as_bytes()).map_err(text));
+            Ok(match trust.transpose().map_err(std::io::Error::other)? {
                 Some(trust) => Box::new(trust.connect(&host, stream).await?) as Box<dyn Stream>,
                 None => Box::new(stream) as Box<dyn Stream>,
             })
