@@ -422,8 +422,8 @@ impl Rounds {
             },
             // Mostly small, for there are to be many; some in chunks.
             sizes: Sizes(vec![(80, 200), (16, 3_000), (3, 150_000), (1, 700_000)]),
-            // Who waits longer for a gateway that stands still asks nothing meanwhile.
-            patience: Duration::from_secs(2),
+            // Who waits longer for a gateway that stands still asks nothing meanwhile. A light load can afford that.
+            patience: Duration::from_secs(2) + 5 * self.settings.pause,
             ..Workload::default()
         }
     }
