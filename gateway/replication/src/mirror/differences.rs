@@ -12,7 +12,6 @@ use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::System;
 use ringfort_objects::history::HistoryEntry;
-use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
@@ -25,7 +24,9 @@ pub(crate) enum Mismatch {
     /// It lacks the current version.
     Missing,
     /// A rewrite has encrypted a version only here.
-    Encryption,
+    Unencrypted,
+    /// A version has a KMS key that its copy has not.
+    KmsKey,
     /// It shows a change of its own, which its operator has kept on purpose.
     Own,
 }
@@ -121,7 +122,7 @@ impl Link {
         }))
     }
 
-    /// The keys with a version whose copy is less encrypted, as far as a rewrite there would mend that.
+    /// The keys with a version whose copy lacks its encryption.
     #[boxed]
     pub(super) async fn less_encrypted(
         &self,
@@ -132,22 +133,23 @@ impl Link {
             let objects = history.versions.iter().filter(|it| it.object.is_some());
             names.extend(objects.map(|it| (history.key.clone(), it.id.as_str().to_owned())));
         }
-        let is_kms = |it: &ManagedEncryption| it.algorithm == SseAlgorithm::Kms;
-        let setting = self.bucket.settings.encryption.as_deref();
-        let default = setting.and_then(|it| it.default.clone()).filter(is_kms);
-        let is_behind = |here: &ManagedEncryption, there: &ManagedEncryption| {
-            let is_mendable = |it: &ManagedEncryption| !is_kms(there) || it.key_id == here.key_id;
-            is_kms(here) && here.key_id != there.key_id && default.as_ref().is_some_and(is_mendable)
-        };
         for names in names.chunks(ORIGINS_MAX) {
             let here = inspect(&self.objects, &self.bucket, "", names).await?;
             let there = self.inspect(names).await?;
             for ((name, here), there) in names.iter().zip(here).zip(there) {
-                if let Some((here, there)) = here.and_then(|it| it.encryption).zip(there)
-                    && there.encryption.is_none_or(|it| is_behind(&here, &it))
-                {
-                    differing.push((name.0.clone(), Mismatch::Encryption));
-                }
+                let cause = match (
+                    here.and_then(|it| it.encryption),
+                    there.map(|it| it.encryption),
+                ) {
+                    (Some(_), Some(None)) => Mismatch::Unencrypted,
+                    (Some(here), Some(Some(there)))
+                        if here.key_id.is_some() && here.key_id != there.key_id =>
+                    {
+                        Mismatch::KmsKey
+                    }
+                    _ => continue,
+                };
+                differing.push((name.0.clone(), cause));
             }
         }
         differing.dedup();

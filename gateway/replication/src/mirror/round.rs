@@ -105,8 +105,11 @@ fn verdict(bucket: &str, differing: Option<Differing>) -> Option<Delay> {
             Mismatch::Missing => format!(
                 "the follower lacks the current versions of keys such as {keys:?}. Send them with `ringfort replication repair {bucket}`, or write or delete those keys again here"
             ),
-            Mismatch::Encryption => format!(
-                "the follower's copies are less encrypted, of keys such as {keys:?}. There, run `ringfort rewrite encrypt {bucket} --reencrypt --wait`"
+            Mismatch::Unencrypted => format!(
+                "the follower's copies are unencrypted, of keys such as {keys:?}. There, run `ringfort rewrite encrypt {bucket} --wait`"
+            ),
+            Mismatch::KmsKey => format!(
+                "the follower's copies lack their KMS key, for keys such as {keys:?}. With a KMS key as the bucket's default, run `ringfort rewrite encrypt {bucket} --reencrypt --wait` at both sites"
             ),
         };
         Some(Delay::Refused(format!("{bucket}: {why}. To switch regardless, add --force")))

@@ -408,6 +408,11 @@ fn a_rewrite_at_the_leader_blocks_a_switch_until_the_follower_has_had_one() {
         encrypt(&here).await;
         expect_refusal(&here, &["rewrite encrypt bucket"]).await;
         encrypt(&there).await;
+        let kms = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+        here.send("PUT /bucket?encryption", kms).await;
+        encrypt(&here).await;
+        expect_refusal(&here, &["--reencrypt"]).await;
+        encrypt(&there).await;
         switch(&here, false).await.unwrap();
         assert_eq!(here.history().await, there.history().await);
     });

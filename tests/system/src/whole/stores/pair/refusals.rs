@@ -3,6 +3,7 @@
 use super::ends::End;
 use super::{BUCKET, UNDONE};
 use crate::whole::stores::commands::repeat;
+use http::Method;
 use ringfort_admin_api::replication::LinkAction;
 use ringfort_admin_api::rewrite::{
     GetRewrites, PostRewrite, RewriteKind, RewriteState, StartRewrite,
@@ -10,6 +11,7 @@ use ringfort_admin_api::rewrite::{
 use ringfort_admin_api::site::SITE_REMOTE;
 use std::collections::BTreeSet;
 
+const KMS_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 /// How a refusal names the keys that differ.
 pub(super) const NAMES_KEYS: &str = "keys such as";
 
@@ -40,7 +42,21 @@ pub(super) async fn follow_remedy(
                 .change_link_to(bucket, SITE_REMOTE, LinkAction::Repair)
                 .await?;
         }
+        ["rewrite", "encrypt", bucket, "--wait"] => {
+            rewrite(follower, bucket, RewriteKind::Encrypt).await?
+        }
         ["rewrite", "encrypt", bucket, "--reencrypt", "--wait"] => {
+            for end in [leader, follower] {
+                let mut client = if bucket == BUCKET {
+                    end.bucket()
+                } else {
+                    end.main()
+                };
+                client
+                    .send(Method::PUT, "", &[("encryption", "")], &[], KMS_DEFAULT)
+                    .await?;
+            }
+            rewrite(leader, bucket, RewriteKind::Reencrypt).await?;
             rewrite(follower, bucket, RewriteKind::Reencrypt).await?;
         }
         _ => {}

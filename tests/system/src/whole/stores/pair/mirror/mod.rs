@@ -233,8 +233,11 @@ impl<'a> Mirror<'a> {
                 self.note(&why);
                 // The remedy must not cover up a deletion that was owed.
                 self.check_erased().await?;
-                for key in follow_remedy((self.leader(), self.follower()), &why).await? {
-                    self.put(&key).await?;
+                let held = follow_remedy((self.leader(), self.follower()), &why).await?;
+                for key in &held {
+                    self.put(key).await?;
+                }
+                if !held.is_empty() || why.contains("at both sites") {
                     before = View::read(self.leader(), &self.keys, &self.unread).await?;
                 }
                 Err(why)
