@@ -113,7 +113,8 @@ impl Cluster {
         const LASTS: Duration = Duration::from_secs(12);
         let authority = self.authority.as_ref().ok_or("the gateways have no TLS")?;
         authority.issue(&self.gateways[gateway].place, LASTS)?;
-        std::thread::sleep(LASTS);
+        // It is valid throughout its last second, and a connection from then stays open.
+        std::thread::sleep(LASTS + Duration::from_secs(1));
         Ok(())
     }
 
