@@ -102,9 +102,9 @@ def test_clients_ride_out_a_switch_and_back(tmp_path: Path) -> None:
         stop = threading.Event()
 
         def write() -> None:
-            while not stop.wait(0.2):
+            while not stop.wait(0.5):
                 began = time.monotonic()
-                answer = s3.put_object(Bucket=BUCKET, Key=f"key{len(written) % 7}", Body=os.urandom(2000))
+                answer = s3.put_object(Bucket=BUCKET, Key=f"key{len(written) % 23}", Body=os.urandom(2000))
                 written[answer["VersionId"]] = (answer["ResponseMetadata"]["RetryAttempts"], time.monotonic() - began)
 
         writer = stack.enter_context(ThreadPoolExecutor(1)).submit(write)

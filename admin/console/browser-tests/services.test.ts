@@ -155,6 +155,9 @@ test("one site follows another", async () => {
   const Invitation = await snippet("invitation");
 
   await enter("main", "Replication");
+  await press("Schedule snapshots");
+  await act("Save", { "Snapshots to keep": "9" });
+  await see("keeping 9", region("Second site"));
   await press("Lead a site");
   await act("Pair the sites", {
     Invitation,

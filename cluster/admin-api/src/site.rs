@@ -180,7 +180,9 @@ impl SiteInfo {
         let SiteDifference { kind, name, detail } =
             differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
         let why = match kind {
-            SiteDifferenceKind::Conflict => "the follower has something else under this name",
+            SiteDifferenceKind::Conflict => {
+                "the name is taken; `ringfort site show` says what to do"
+            }
             _ => detail.trim_end_matches('.'),
         };
         let site = name

@@ -184,7 +184,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Conflict,
         FindingCode::SiteConflict,
         "These do not follow, because the follower has something else under their names",
-        "Save what you need from the follower's, and delete it there. Then run `ringfort site sync` at the leading site.",
+        "Save what you need from the follower's, and delete it there; a bucket's snapshots go first, with `ringfort snapshot delete`. Then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Changed,
@@ -201,7 +201,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
     (
         SiteDifferenceKind::Closed,
         FindingCode::SiteBucketsClosed,
-        "The follower keeps these buckets closed, because they no longer follow but still hold objects",
-        "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects, and delete it.",
+        "The follower keeps these buckets closed, because they no longer follow but still hold objects or snapshots",
+        "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects and snapshots, and delete it.",
     ),
 ];
