@@ -8,7 +8,7 @@
 //! The checksums stay in memory, and reach the disk with their blocks' sync. redb overwrites only free blocks, so a torn page of
 //! checksums still has those of all live ones.
 
-use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, is_whole, to_usize, trailer};
+use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize, trailer};
 use crate::disk::DiskFile;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -60,42 +60,29 @@ fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Resul
     })
 }
 
-/// Checks the blocks of one page of checksums against what is on the disk, in a file of either format. `None` past its end.
-pub(super) fn is_piece_whole(
-    file: &dyn DiskFile,
-    open: Option<&AlignedFile>,
-    piece: usize,
-) -> io::Result<Option<bool>> {
-    let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
-    file.read_exact_at(0, &mut magic)?;
-    let (blocks, at, len) = match magic {
-        MAGIC => (blocks_in(file)?, block_at(first), DATA_LEN),
-        _ => (
-            to_usize(file.len()?)? / BLOCK_LEN,
-            (first * BLOCK_LEN) as u64,
-            BLOCK_LEN,
-        ),
-    };
-    if first >= blocks {
-        return Ok(None);
-    }
-    let mut bytes = vec![0; (blocks - first).min(SUMS_PER_PAGE) * len];
-    file.prefetch(at, bytes.len() as u64);
-    file.read_exact_at(at, &mut bytes)?;
-    let mut blocks = (first as u64..).zip(bytes.chunks(len));
-    if magic != MAGIC {
-        return Ok(Some(blocks.all(|(number, it)| is_whole(number, it))));
-    }
-    file.read_exact_at(checksums_at(first), &mut sums)?;
-    // redb also writes blocks after a commit's last sync. Nothing durable refers to those.
-    let is_new = |at| open.is_some_and(|it| it.checksums.lock().unwritten.contains(&at));
-    let mut blocks = blocks.zip(sums.chunks(4)).zip(first..);
-    Ok(Some(blocks.all(|(((number, it), sum), at)| {
-        trailer(number, it).starts_with(sum) || it == [0; DATA_LEN] || is_new(at)
-    })))
-}
-
 impl AlignedFile {
+    /// Checks the blocks of one page of checksums against what is on the disk. `None` past the end.
+    pub(super) fn is_piece_whole(&self, piece: usize) -> io::Result<Option<bool>> {
+        let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
+        let count = blocks_in(&*self.file)?.saturating_sub(first);
+        if count == 0 {
+            return Ok(None);
+        }
+        let mut bytes = vec![0; count.min(SUMS_PER_PAGE) * DATA_LEN];
+        self.file.read_exact_at(0, &mut magic)?;
+        self.file.read_exact_at(checksums_at(first), &mut sums)?;
+        self.file.prefetch(block_at(first), bytes.len() as u64);
+        self.file.read_exact_at(block_at(first), &mut bytes)?;
+        let mut blocks = (first..).zip(bytes.chunks(DATA_LEN)).zip(sums.chunks(4));
+        let are_whole = blocks.all(|((number, it), sum)| {
+            trailer(number as u64, it).starts_with(sum)
+                || (sum == [0; 4] && it == [0; DATA_LEN])
+                // redb also writes after a commit's last sync. Nothing durable refers to those blocks.
+                || self.checksums.lock().unwritten.contains(&number)
+        });
+        Ok(Some(are_whole && magic == MAGIC))
+    }
+
     /// Makes an empty file an aligned one. redb's first sync makes that durable.
     pub(super) fn format(file: &dyn DiskFile) -> io::Result<()> {
         file.write_all_at(0, &[IoSlice::new(&MAGIC)])
@@ -192,9 +179,14 @@ impl DiskFile for AlignedFile {
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         let blocks = to_usize(len_bytes / BLOCK_LEN as u64)?;
+        let before = blocks_in(&*self.file)?;
         self.file.set_len(block_at(blocks))?;
         let mut checksums = self.checksums.lock();
         checksums.unwritten.retain(|it| *it < blocks);
+        // New blocks lose the checksums of any that were cut off, or they would pass for wiped ones.
+        checksums.all.truncate(before);
+        let pages = (before..blocks).filter(|it| *it == before || it.is_multiple_of(SUMS_PER_PAGE));
+        checksums.unwritten.extend(pages);
         checksums
             .all
             .resize(blocks.next_multiple_of(SUMS_PER_PAGE), [0; 4]);

@@ -151,7 +151,7 @@ pub(super) fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
     trailer
 }
 
-pub(super) fn is_whole(number: u64, block: &[u8]) -> bool {
+fn is_whole(number: u64, block: &[u8]) -> bool {
     let (data, said) = block.split_at(DATA_LEN);
     said == trailer(number, data) || block.iter().all(|byte| *byte == 0)
 }

@@ -264,10 +264,9 @@ impl Index for RedbIndex {
 
     fn is_piece_whole(&self, piece: usize) -> Option<bool> {
         let _writing = self.writing.lock();
-        let checked = self.handle_to_read().ok().and_then(|it| {
-            super::aligned::is_piece_whole(&*it.file, it.aligned.as_deref(), piece).ok()
-        });
-        // A walk tells whether the error matters.
+        let file = self.handle_to_read().ok().and_then(|it| it.aligned.clone());
+        let checked = file.and_then(|it| it.is_piece_whole(piece).ok());
+        // Only a walk tells whether an error matters, or a block of zeros in the older format.
         checked.unwrap_or(Some(false))
     }
 

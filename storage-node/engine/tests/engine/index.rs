@@ -319,16 +319,23 @@ async fn a_scan_in_file_order_takes_few_seeks_and_notices_any_flipped_bit() {
             "an SSD is walked"
         );
         disk.set_seek_time(SEEK);
-        assert_eq!(engine.scan_index_file().await, Ok(true));
+        assert_eq!(engine.scan_index_file().await, Ok(is_aligned));
+        if !is_aligned {
+            continue;
+        }
         assert!(disk.simulated_time() < 8 * SEEK);
         let bytes = disk.bytes("index.redb").unwrap();
         let key = bytes.windows(7).position(|it| it == b"photos/").unwrap();
-        // In an aligned file: its magic, the first checksum, and a leaf.
+        // Its magic, the first checksum, and a leaf.
         for at in [0, 4_096, key as u64] {
             for is_whole in [false, true] {
                 assert!(disk.flip_bit("index.redb", at, 3));
                 assert_eq!(engine.scan_index_file().await, Ok(is_whole), "{at}");
             }
         }
+        let (file, zeros) = (disk.open("index.redb").unwrap(), [0; 4_096]);
+        file.write_all_at(key as u64 / 4_096 * 4_096, &[std::io::IoSlice::new(&zeros)])
+            .unwrap();
+        assert_eq!(engine.scan_index_file().await, Ok(false));
     }
 }

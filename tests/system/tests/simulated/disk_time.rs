@@ -113,6 +113,9 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
         let mut store = Store::new(&cluster).await;
         store.put("/plain/a", CHUNKED).await;
         let (node, platter) = first_machine(&cluster);
+        // Each pass would read its tombstone, until it drops that.
+        store.put("/plain/gone", 1).await;
+        store.delete("/plain/gone").await;
         let resting = async || {
             let report = cluster.admin(1).call(GetDiagnosis {}).await.unwrap();
             let findings = report.findings.iter();
@@ -120,12 +123,13 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
         };
         let scrubs = || node.scrub_status()[0].last.as_ref().unwrap().number;
         for is_ordered in [false, true] {
-            sleep(Duration::from_secs(30)).await;
+            sleep(Duration::from_secs(20)).await;
             let before = (platter.operations(), scrubs());
+            let garbage = node.garbage_totals().all;
             assert_eq!(resting().await, 3);
             sleep(Duration::from_secs(30)).await;
             assert_eq!((platter.operations(), scrubs()), before);
-            assert_eq!(node.garbage_totals().last, Default::default());
+            assert_eq!(node.garbage_totals().all, garbage);
             if is_ordered {
                 await_scrubbed(&cluster).await.unwrap();
             } else {

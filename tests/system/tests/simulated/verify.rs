@@ -53,7 +53,7 @@ impl Store {
             .to_owned()
     }
 
-    async fn delete(&mut self, path: &str) {
+    pub(crate) async fn delete(&mut self, path: &str) {
         let request = Request::new(Method::DELETE, path);
         self.client.insist(request).await.unwrap();
     }
