@@ -28,7 +28,7 @@ const IDENTITY_PREFIXES: [&str; 3] = ["account/", "identity/", access_keys::PREF
 /// The id of the bucket that this one follows, and whether it is closed.
 const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
 /// The paired site's settings that this one has refused, as `ringfort-site` writes them.
-const REFUSED: ExtensionTag = ExtensionTag::optional(142);
+pub(crate) const REFUSED: ExtensionTag = ExtensionTag::optional(142);
 const ACCESS_TAGS: [ExtensionTag; 4] = [
     ExtensionTag::ACCESS_LIST,
     ExtensionTag::OBJECT_OWNERSHIP,

@@ -69,5 +69,8 @@ fn the_bytes_are_pinned() {
     // Only its presence counts.
     let replicas = extension_label(ExtensionTag::BUCKET_REPLICAS.tag());
     pins.add_bytes(&replicas, "present", &[]);
+    // The site pins this JSON.
+    let refused = extension_label(crate::mirror::REFUSED.tag());
+    pins.add_bytes(&refused, "JSON", b"{}");
     pins.check("bucket-states");
 }
