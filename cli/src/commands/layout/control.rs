@@ -47,6 +47,7 @@ pub(crate) fn control_for(
         let next = (0..others.len()).min_by_key(rank)?;
         control.push(others.remove(next));
     }
+    control.sort_by_key(|node| !stays(node));
     others.sort_by_key(|node| is_unused(node));
     let control = spread(&control, &others).unwrap_or(control);
     let is_changed = control.iter().any(|node| !is_control(node));
@@ -140,6 +141,11 @@ mod tests {
         assert_eq!(chosen(["a", "a", "b", "c"]).unwrap(), "id-n1 id-n3 id-n4");
         assert_eq!(chosen(["a", "b", "c", "d"]), None);
         assert_eq!(chosen(["a", "a", "a", "b"]), None);
+
+        let nodes = [("n1", "a", "in"), ("n2", "a", "in"), ("n3", "b", "in"), ("n4", "c", "in")];
+        let around = ControlConstraints { silent: vec!["n1"], ..ControlConstraints::default() };
+        let chosen = control_for(&layout(&["n1", "n2", "n3"], &nodes), 0, &around);
+        assert_eq!(chosen.unwrap(), ["id-n2", "id-n3", "id-n4"]);
     }
 
     #[test]
