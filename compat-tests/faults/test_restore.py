@@ -142,8 +142,14 @@ def test_only_a_copy_of_a_running_server_asks_for_its_restore(store_in: Callable
     store.process.kill()
     copy(store.data, live.data)
     assert "copy-not-restored" not in findings(store.start())
+    note = store.data / "disk1/member/running"
+    while_running = note.read_bytes()
     store.stop()
     copy(store.data, stopped.data)
+    # A backup that overwrites the files leaves their birth times as they are.
+    note.write_bytes(while_running)
+    assert "copy-not-restored" in findings(store.start())
+    store.stop()
     assert "copy-not-restored" not in findings(stopped.start())
     for _ in range(2):
         report = live.start().run("doctor")

@@ -142,8 +142,16 @@ mod tests {
         assert_eq!(chosen(["a", "b", "c", "d"]), None);
         assert_eq!(chosen(["a", "a", "a", "b"]), None);
 
-        let nodes = [("n1", "a", "in"), ("n2", "a", "in"), ("n3", "b", "in"), ("n4", "c", "in")];
-        let around = ControlConstraints { silent: vec!["n1"], ..ControlConstraints::default() };
+        let nodes = [
+            ("n1", "a", "in"),
+            ("n2", "a", "in"),
+            ("n3", "b", "in"),
+            ("n4", "c", "in"),
+        ];
+        let around = ControlConstraints {
+            silent: vec!["n1"],
+            ..ControlConstraints::default()
+        };
         let chosen = control_for(&layout(&["n1", "n2", "n3"], &nodes), 0, &around);
         assert_eq!(chosen.unwrap(), ["id-n2", "id-n3", "id-n4"]);
     }
