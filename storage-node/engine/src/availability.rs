@@ -40,7 +40,9 @@ impl Engine {
 
     /// Notes work that keeps the disk spinning anyway.
     pub fn note_use(&self) {
-        *self.inner.used_at.lock() = tokio::time::Instant::now();
+        if self.inner.store.options.rests_after.is_some() {
+            *self.inner.used_at.lock() = tokio::time::Instant::now();
+        }
     }
 
     /// Advances the disk's watchdog by one tick.

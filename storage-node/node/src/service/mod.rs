@@ -21,7 +21,7 @@ use ringfort_engine::budget::{Account, next_turn};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::read_rank;
-use ringfort_types::id::Payload;
+use ringfort_types::id::{BucketId, Payload};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
@@ -92,7 +92,12 @@ fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
 }
 
 async fn read(node: Node, request: ReadRequest) -> Answer {
-    let (reply, body) = node.disk(request.to.disk)?.read(request).await?;
+    let disk = node.disk(request.to.disk)?;
+    // Idle jobs keep reading the catalog, from memory.
+    if request.wants_body && request.key.bucket != BucketId::SYSTEM {
+        disk.engine().note_use();
+    }
+    let (reply, body) = disk.read(request).await?;
     Ok((Response::Read(reply), body))
 }
 

@@ -138,5 +138,11 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
             }
             assert_eq!((scrubs(), resting().await), (before.1 + 1, 0));
         }
+        store.put("/plain/small", 1).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(resting().await, 3);
+        let get = ringfort_tests::clients::client::Request::new(http::Method::GET, "/plain/small");
+        store.client.insist(get).await.unwrap();
+        assert!(resting().await < 3);
     });
 }
