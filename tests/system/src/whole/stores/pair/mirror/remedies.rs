@@ -166,8 +166,14 @@ impl Mirror<'_> {
     }
 }
 
+/// A site's schedule takes snapshots of the pair's own bucket too.
 pub(super) async fn drop_snapshots(end: &End) -> Result<(), String> {
-    let name = || MAIN.to_owned();
+    drop_snapshots_of(end, MAIN).await?;
+    drop_snapshots_of(end, crate::whole::stores::pair::BUCKET).await
+}
+
+async fn drop_snapshots_of(end: &End, bucket: &str) -> Result<(), String> {
+    let name = || bucket.to_owned();
     repeat(async || {
         end.admins
             .call(DeleteSnapshotSchedule { name: name() })
