@@ -86,10 +86,7 @@ pub(crate) async fn set_schedule(
     if runs_site_schedule(&state, &bucket).await? {
         return Err(ApiError::invalid(SITE_SCHEDULE));
     }
-    let SnapshotSchedule {
-        every_seconds,
-        keep,
-    } = body;
+    let (every_seconds, keep) = (body.every_seconds, body.keep);
     let schedule = ringfort_catalog::SnapshotSchedule {
         every_seconds,
         keep,

@@ -42,9 +42,7 @@ pub(super) fn reference(record: &BucketRecord) -> BucketRef {
         id: record.id,
         generation: record.generation,
         shard_count: record.shard_count,
-        partition: None,
-        latest_snapshot: None,
-        sees_hidden: false,
+        ..BucketRef::SYSTEM
     }
 }
 

@@ -135,9 +135,7 @@ impl Catalog {
             id: id.feed_log(),
             generation: Generation(0),
             shard_count: SHARD_COUNT,
-            partition: None,
-            latest_snapshot: None,
-            sees_hidden: false,
+            ..BucketRef::SYSTEM
         };
         FeedLog {
             registers: self.registers.in_bucket(bucket),

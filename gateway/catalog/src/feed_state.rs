@@ -226,7 +226,7 @@ impl Catalog {
     }
 
     /// Watermarks are compared with these times, so one gateway's clock must not set them.
-    async fn nodes_now_ms(&self) -> u64 {
+    pub async fn nodes_now_ms(&self) -> u64 {
         let survey = self.coordinator.survey_feeds(&BTreeMap::new()).await;
         survey.map_or(0, |it| it.clock_ms())
     }

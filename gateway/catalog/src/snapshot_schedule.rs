@@ -79,13 +79,18 @@ impl Bucket {
         scheduled.filter(move |it| of_site.contains(&it.generation) == runs.is_some())
     }
 
-    /// The oldest of them that the schedule does not keep, and that is not pinned.
-    fn surplus_snapshot(&self, now_ms: u64) -> Option<&Snapshot> {
-        let keep = usize::from(self.running_schedule()?.keep);
-        let mut pins = self.snapshots.notes.pins.clone();
+    /// The oldest of them that the schedule does not keep, and that is not pinned. With `ends_site`, any of the site's is surplus.
+    fn surplus_snapshot(&self, now_ms: u64, ends_site: bool) -> Option<&Snapshot> {
+        let (notes, mut all) = (&self.snapshots.notes, self.snapshots.list.iter());
+        let mut pins = notes.pins.clone();
         pins.retain(|_, at_ms| at_ms.abs_diff(now_ms) < PIN_MS);
+        let is_free = |it: &&Snapshot| pins.keys().all(|pin| pin.0 != it.generation);
+        if ends_site {
+            return all.find(|it| notes.of_site.contains(&it.generation) && is_free(it));
+        }
+        let keep = usize::from(self.running_schedule()?.keep);
         let surplus = self.scheduled_snapshots().rev().skip(keep);
-        (surplus.filter(|it| pins.keys().all(|pin| pin.0 != it.generation))).last()
+        surplus.filter(is_free).last()
     }
 
     /// A name that none of its snapshots has: the prefix, then the date and time in UTC.
@@ -147,16 +152,21 @@ impl Catalog {
         }
     }
 
-    /// Deletes the schedule's oldest surplus snapshot, if there is one. The same write checks the schedule and the pins.
+    /// Deletes the schedule's oldest surplus snapshot, if there is one. The same write checks the schedule, the role and the pins.
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
     #[boxed]
-    pub async fn prune_snapshot(&self, bucket: &Bucket) -> Result<Option<Snapshot>, SnapshotError> {
+    pub async fn prune_snapshot(
+        &self,
+        bucket: &Bucket,
+        ends_site: bool,
+    ) -> Result<Option<Snapshot>, SnapshotError> {
         let now_ms = self.coordinator.environment().now_ms();
         self.change_snapshots(bucket, raising, |record, snapshots| {
             let current = to_bucket(&bucket.name, record)?;
-            let surplus = current.surplus_snapshot(now_ms).cloned();
+            let surplus = current.surplus_snapshot(now_ms, ends_site).cloned();
+            let surplus = surplus.filter(|_| current.role == bucket.role);
             Ok(surplus.inspect(|it| snapshots.remove(it.generation)))
         })
         .await

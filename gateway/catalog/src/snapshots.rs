@@ -167,14 +167,13 @@ impl Catalog {
                 is_final: false,
             };
             snapshots.add(snapshot.clone())?;
+            let notes = &mut snapshots.notes;
             if is_scheduled && bucket.site_schedule().is_some() {
-                snapshots.notes.of_site.insert(record.generation);
+                notes.of_site.insert(record.generation);
+                notes.has_hidden = true;
             }
             if bucket.is_copy() && self.supports(ExtensionTag::SNAPSHOT_NOTES) {
-                snapshots
-                    .notes
-                    .of_copy
-                    .insert(record.generation, complete_ms);
+                notes.of_copy.insert(record.generation, complete_ms);
             }
             Ok(snapshot)
         });

@@ -14,9 +14,7 @@ const LEDGER: BucketRef = BucketRef {
     id: BucketId::TIER_LEDGER,
     generation: Generation(0),
     shard_count: 16,
-    partition: None,
-    latest_snapshot: None,
-    sees_hidden: false,
+    ..BucketRef::SYSTEM
 };
 
 #[cfg(test)]

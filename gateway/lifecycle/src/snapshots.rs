@@ -74,7 +74,7 @@ impl SharedJob for Worker {
         let catalog = &self.catalog;
         let query = async { tokio::try_join!(catalog.site_schedule(), catalog.schedule_jobs()) };
         let (of_site, mut names) = self.listing.get(catalog, query).await?;
-        if let Err(why) = self.add_missing_jobs(of_site).await {
+        if let Err(why) = self.search_buckets(of_site).await {
             report::error(why);
         }
         let is_listed = |name: &BucketName| names.binary_search(name).is_ok();
@@ -149,7 +149,7 @@ impl Worker {
     }
 
     #[boxed]
-    async fn add_missing_jobs(&self, site: Option<SnapshotSchedule>) -> Result<(), SnapshotError> {
+    async fn search_buckets(&self, site: Option<SnapshotSchedule>) -> Result<(), SnapshotError> {
         let (began, (earlier, took)) = (Instant::now(), *self.last_search.lock());
         if began - earlier < site.map_or(SEARCH_EVERY, |_| SEARCH_EVERY.min(took * SEARCH_PAUSES)) {
             return Ok(());
@@ -158,6 +158,17 @@ impl Worker {
         for bucket in self.catalog.buckets_with_snapshots().await? {
             if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
                 self.catalog.add_schedule_job(&bucket.name).await?;
+            }
+            // The site's snapshots go once the bucket has led for as long as that schedule keeps them.
+            while let Some((site, role)) = site.zip(bucket.role.as_ref())
+                && bucket.accepts_writes()
+                && !bucket.snapshots.notes.of_site.is_empty()
+                && let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000
+                && end_ms < self.now_ms()
+                && end_ms < self.catalog.nodes_now_ms().await
+                && let Some(oldest) = self.catalog.prune_snapshot(&bucket, true).await?
+            {
+                audit(&bucket, "DeleteSnapshot", &oldest);
             }
         }
         self.last_search.lock().1 = began.elapsed();
@@ -183,7 +194,7 @@ impl Worker {
             *progress = after_taking(*progress, snapshot);
         }
         // Also after a failure, because the surplus may be what leaves no room.
-        while prunes && let Some(oldest) = self.catalog.prune_snapshot(bucket).await? {
+        while prunes && let Some(oldest) = self.catalog.prune_snapshot(bucket, false).await? {
             audit(bucket, "DeleteSnapshot", &oldest);
         }
         taken?;

@@ -259,6 +259,8 @@ fn remove(
     if let Err(error) = check_condition(condition, Some(&found), object.key) {
         return Ok(Err(error));
     }
+    let current = edit.is_newest(id).then(|| found.stamp().current());
+    let stamp = current.unwrap_or(found.stamp());
     let mut removed = DeleteResult {
         version: Some(version.clone()),
         is_marker: found.head.is_none(),
@@ -267,18 +269,25 @@ fn remove(
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());
     }
-    let outcome = edit.remove_or(id, if_held)?;
+    let mut outcome = Ok(());
+    if let Err(held) = edit.remove_or(id, if_held)? {
+        // The edit may have met a snapshot that its handle does not know.
+        let latest = (object.objects.catalog).remembered_bucket(&object.bucket.name);
+        let bucket = latest.as_deref().unwrap_or(object.bucket);
+        // A site's snapshots refuse nothing, or a switch would change what clients may delete.
+        let (of_site, all) = (
+            &bucket.snapshots.notes.of_site,
+            bucket.snapshots.generations(),
+        );
+        let result = match stamp.holder(all.filter(|it| !of_site.contains(it))) {
+            None if !of_site.is_empty() => edit.remove_or(id, IfHeld::Hide)?,
+            _ => Err(held),
+        };
+        outcome = result.map_err(|held| bucket.refuse_held(held));
+    }
     // A hidden version frees no space.
     removed.head.take_if(|_| edit.state().hides(id));
-    let outcome = outcome.map(|()| removed);
-    // The edit may have met a snapshot that its handle does not know.
-    let latest = || (object.objects.catalog).remembered_bucket(&object.bucket.name);
-    Ok(outcome.map_err(|held| {
-        latest()
-            .as_deref()
-            .unwrap_or(object.bucket)
-            .refuse_held(held)
-    }))
+    Ok(outcome.map(|()| removed))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Removes a version, or hides it if only a snapshot forbids that. Only for replicated deletions and discards.
+    /// Removes a version, or hides it if only a snapshot forbids that. For replicated deletions and discards.
     #[boxed]
     pub async fn erase(
         &self,

@@ -129,10 +129,11 @@ function Snapshots({ bucket, list }: { bucket: string; list: List }) {
         columns={[
           {
             title: "Name",
-            cell: ({ name, is_final, is_scheduled }) => (
+            cell: ({ name, is_final, is_scheduled, is_of_copy, complete_before_ms: ms }) => (
               <div className="row">
                 {mayInspect ? <NameLink icon={Camera} name={name} to={pointHref(bucket, { snapshot: name })} /> : name}
                 {is_scheduled && <Badge>Scheduled</Badge>}
+                {is_of_copy && <Badge>Complete up to {ms ? exactTime(ms) : "an unknown time"}</Badge>}
                 {!is_final && <Badge tone="info">Settling</Badge>}
               </div>
             ),

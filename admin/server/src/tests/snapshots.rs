@@ -176,7 +176,10 @@ async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
         .unwrap();
     assert_eq!(status("DELETE snapshots/one", Value::Null).await, 403);
     assert_eq!(status("PUT snapshot-schedule", short).await, 200);
-    assert_eq!(catalog.prune_snapshot(&*bucket().await).await, Ok(None));
+    assert_eq!(
+        catalog.prune_snapshot(&*bucket().await, false).await,
+        Ok(None)
+    );
     let bearer = format!("Bearer {TOKEN}");
     let deleted = process
         .send(

@@ -68,11 +68,12 @@ impl Objects {
         let listed = self.histories(&all, &request.prefix, after).await?;
         loop {
             let pass = self.rewind_keys((bucket, request), &listed, budget, &mut cursor, &mut page);
-            pass.await;
+            let copied = pass.await;
             let is_over = cursor.after.is_none();
             match cursor.pass {
                 Pass::Check if !fits(cursor.copies) => {
-                    page.fail(format!("{}*", request.prefix), OVER_QUOTA.to_owned(), false);
+                    let key = copied.unwrap_or_else(|| request.prefix.clone());
+                    page.fail(key, OVER_QUOTA.to_owned(), false);
                     return Ok(page);
                 }
                 _ if !is_over => {}
@@ -101,7 +102,7 @@ impl Objects {
         Ok(page)
     }
 
-    /// Does the cursor's pass for listed keys. `cursor.after` becomes `None` at the end of the pass.
+    /// Does the cursor's pass for listed keys. `cursor.after` becomes `None` at the end of the pass. Returns the last key that changes.
     async fn rewind_keys(
         &self,
         (bucket, request): (&Bucket, &BucketRestoreRequest),
@@ -109,7 +110,7 @@ impl Objects {
         budget: Duration,
         cursor: &mut RewindCursor,
         page: &mut BucketRestorePage,
-    ) {
+    ) -> Option<String> {
         let then =
             snapshot_of(bucket, request).map_or(Moment::Date(request.to_ms), Moment::Snapshot);
         let (mut keys, is_last) = (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
@@ -127,11 +128,13 @@ impl Objects {
             false => listed.keys.last().filter(|_| listed.is_truncated),
         };
         cursor.after = last.map(|it| it.key.to_string());
+        let mut changed = None;
         for (history, result) in keys.iter().zip(results) {
             if let Ok(KeyOutcome::Changed { change, .. }) = &result {
                 let (objects, bytes) = &mut cursor.copies;
                 *objects = objects.saturating_add(change.version_id.is_some().into());
                 *bytes = bytes.saturating_add_unsigned(change.bytes);
+                changed = Some(change.key.clone());
             }
             let key = history.key.to_string();
             match result {
@@ -154,6 +157,7 @@ impl Objects {
                 }
             }
         }
+        changed
     }
 
     /// Goes on if the bucket's settings change, as they may well during an incident.

@@ -160,13 +160,17 @@ fn a_clone_keeps_its_source_and_has_readable_objects() {
             .set_snapshot_schedule(&bucket, Some(schedule))
             .await
             .unwrap();
-        assert_eq!(catalog.prune_snapshot(&bucket).await, Ok(None));
+        assert_eq!(catalog.prune_snapshot(&bucket, false).await, Ok(None));
         store.remote.behave(Behaviour::Works);
         assert_eq!(store.await_clone().await.state, CloneState::Done);
         let copy = store.send("HEAD /branch/b", &[], "").await;
         assert_eq!(copy.header("x-amz-storage-class"), None);
         until("the pin's end", async || {
-            catalog.prune_snapshot(&bucket).await.unwrap().is_some()
+            catalog
+                .prune_snapshot(&bucket, false)
+                .await
+                .unwrap()
+                .is_some()
         })
         .await;
     });

@@ -1,6 +1,7 @@
 //! Versions that have left their bucket, and that only its snapshots show.
 
 use super::*;
+use ringfort_catalog::{BucketRole, RoleState, SnapshotSchedule, Term};
 use ringfort_coordinator::AfterVersion;
 use ringfort_objects::Objects;
 use ringfort_objects::walk::VersionWalk;
@@ -299,5 +300,55 @@ fn nothing_is_hidden_below_level_five() {
             .await
             .unwrap_err();
         assert!(why.contains("snapshot first holds"), "{why}");
+    });
+}
+
+#[test]
+fn after_a_switch_the_sites_snapshots_refuse_no_delete_and_then_go() {
+    on_store(async |store| {
+        let catalog = store.gateway.catalog();
+        let become_a = async |state| {
+            let bucket = store.bucket().await;
+            let role = BucketRole {
+                state,
+                term: Term::default(),
+                peer: Some(ringfort_replication::site_destination(&bucket)),
+                since_ms: store.gateway.coordinator().environment().now_ms(),
+            };
+            catalog
+                .change_bucket_role(&bucket, |_| Some(role.clone()))
+                .await
+                .unwrap();
+        };
+        let count_after = async |seconds| {
+            sleep(Duration::from_secs(seconds)).await;
+            store.bucket().await.snapshots.list.len()
+        };
+        store.take("own").await;
+        let id = store.put("k", "1").await;
+        become_a(RoleState::Secondary).await;
+        let schedule = SnapshotSchedule {
+            every_seconds: 30,
+            keep: 1,
+        };
+        catalog.set_site_schedule(Some(schedule)).await.unwrap();
+        assert_eq!(count_after(20).await, 2);
+
+        become_a(RoleState::Primary).await;
+        store.remove("k", &id).await.unwrap();
+        assert!(
+            store
+                .remove("old", "null")
+                .await
+                .unwrap_err()
+                .contains("own")
+        );
+        assert_eq!(count_after(20).await, 2);
+        let bucket = store.bucket().await;
+        assert_eq!(store.shown(&bucket.snapshots.list[1]).await, "k=1 old=null");
+        assert_eq!(
+            (count_after(25).await, store.stored().await.as_str()),
+            (1, "old")
+        );
     });
 }

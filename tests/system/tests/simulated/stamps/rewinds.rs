@@ -128,7 +128,7 @@ fn a_restore_keeps_its_source_until_it_succeeds_or_has_been_idle_for_a_day() {
                 .unwrap();
             let prune = async || {
                 catalog
-                    .prune_snapshot(&stale)
+                    .prune_snapshot(&stale, false)
                     .await
                     .unwrap()
                     .map(|it| it.name)
