@@ -12,7 +12,7 @@ use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_replication::Gate;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::time::sleep;
 
 type Checked = Result<Arc<Pairing>, SiteError>;
@@ -21,6 +21,8 @@ type Checked = Result<Arc<Pairing>, SiteError>;
 pub(crate) struct GateState {
     /// How many checks have begun.
     begun: AtomicU64,
+    /// Whether links have sent since this process last began a comparison. Only a lost comparison reveals a rollback.
+    pub(crate) has_sent: AtomicBool,
     /// The last that has ended, by its number. It is locked during a check.
     last: tokio::sync::Mutex<Option<(u64, Checked)>>,
 }
@@ -78,13 +80,16 @@ impl Sites {
             return checked.clone();
         }
         let number = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        let checked = self.await_revocations().await.map(Arc::new);
+        // The disks may have been copied while this process was down.
+        let must_compare = !matches!(*last, Some((_, Ok(_))));
+        let checked = self.await_revocations(must_compare).await.map(Arc::new);
+        gate.has_sent.store(true, Ordering::SeqCst);
         *last = Some((number, checked.clone()));
         checked
     }
 
     #[boxed]
-    async fn await_revocations(&self) -> Result<Pairing, SiteError> {
+    async fn await_revocations(&self, must_compare: bool) -> Result<Pairing, SiteError> {
         let (mut found, rights_digest) =
             tokio::try_join!(self.pairing(), self.catalog.rights_digest())?;
         let rounds_before = found.as_ref().map_or(0, |it| it.sending.rounds);
@@ -95,6 +100,7 @@ impl Sites {
             }
             pairing.standing().check_leads()?;
             let sent = pairing.sending.sent;
+            let sent = sent.filter(|it| !must_compare || it.round > rounds_before);
             if sent.is_some_and(|it| it.rights_digest == rights_digest || it.round > rounds_before)
             {
                 return Ok(pairing);

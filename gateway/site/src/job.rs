@@ -1,4 +1,4 @@
-//! The leader's shared job: it compares the sites when something has changed, and gives every bucket its link.
+//! The leader's shared job: it compares the sites when something has changed or was sent, and gives every bucket its link.
 //!
 //! An idle gateway reads one register every five seconds. A leader's also lists the registers of its items, more rarely if there are
 //! thousands.
@@ -18,6 +18,7 @@ use ringfort_kms::Fingerprint;
 use ringfort_replication::SITE_REMOTE;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -123,7 +124,8 @@ impl SiteJob {
         let listed = sites.catalog.list_mirrored().await?;
         let count = u32::try_from(listed.len()).unwrap_or(u32::MAX);
         *self.next_listing.lock() = Instant::now() + PAUSE_PER_REGISTER * count;
-        Ok(listing_digest(&listed) != sent.listing_digest)
+        let has_sent = sites.shared.gate.has_sent.load(Ordering::SeqCst);
+        Ok(has_sent || listing_digest(&listed) != sent.listing_digest)
     }
 }
 
@@ -186,6 +188,7 @@ impl Sites {
             Ok(pairing.clone())
         };
         pair.pairing = self.change(fingerprint, claim).await?;
+        self.shared.gate.has_sent.store(false, Ordering::SeqCst);
         let work = async {
             self.compare(&pair, task == Task::Overwrite).await?;
             match task {

@@ -82,8 +82,15 @@ impl KeyTask<'_> {
                     ..
                 })) = &mut removed
                 {
+                    // A follower accepts no release.
+                    let remedy = match link.is_pair() {
+                        true => {
+                            "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived"
+                        }
+                        false => "end that",
+                    };
                     *message = format!(
-                        "{message} (if a lock or a snapshot holds version {id} there, end that)"
+                        "{message} (if a lock or a snapshot holds version {id} there, {remedy})"
                     );
                 }
                 removed?;

@@ -458,3 +458,36 @@ fn a_copy_sends_no_expiry_that_was_kept_back() {
         assert_eq!(here.read("key").await, "NoSuchKey");
     });
 }
+
+/// No operator's command compares the sites in between.
+#[test]
+fn a_short_rollback_of_the_leader_is_noticed() {
+    for was_stopped in [false, true] {
+        on_sites(false, async move |here, there| {
+            pair(&here, &there).await;
+            here.send("PUT /bucket/old", "x").await;
+            pass_seconds(12).await;
+            let machines = || here.cluster.machines.iter();
+            let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+            if was_stopped {
+                here.restart_gateways().await;
+            }
+            here.send("PUT /bucket/new", "x").await;
+            while there.read("new").await != "x" {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            pass_seconds(if was_stopped { 0 } else { 7 }).await;
+            for (machine, image) in machines().zip(images) {
+                machine.lock().restore(image).unwrap();
+            }
+            here.restart_gateways().await;
+            pass_seconds(10).await;
+            assert!(
+                unsent(&there, true)
+                    .await
+                    .unwrap_err()
+                    .contains("rolled back")
+            );
+        });
+    }
+}
