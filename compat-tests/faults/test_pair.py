@@ -90,7 +90,7 @@ def test_clients_ride_out_a_switch_and_back(tmp_path: Path) -> None:
             site.admin("kms", "create", "payroll")
             site.admin("target", "create", "hook", hook.url)
             site.admin("tier", "create", "GLACIER_IR", f"http://{cold.endpoint}", "--bucket", "cold", "--prefix", site.folder.name)
-            site.admin("site", "schedule", "--every", "10s", "--keep", "3")
+            site.admin("site", "schedule", "--every", "1m", "--keep", "3")
         authority = str(certificates.authority)
         direct = [s3_client(it.endpoints[0], first.keys, authority, retries=dict(RETRIES)) for it in sites]
         create_full_bucket(first, direct[0])
