@@ -4,6 +4,7 @@ import base64
 import hashlib
 import http.client
 import random
+import select
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -66,6 +67,9 @@ class Client:
     ) -> Answer:
         """A success, or an answer whose status is in `also`."""
         connection = self.random.choice(self.connections)
+        # As SDKs do: a connection that the server has closed while it was idle is not used again.
+        if connection.http is not None and select.select([connection.http.sock], [], [], 0)[0]:
+            connection.close()
         what = f"{method} {key} {dict(query)} at {connection.address}"
         self.journal.count("requests")
         try:
