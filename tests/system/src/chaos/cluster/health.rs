@@ -18,9 +18,10 @@ fn words(problems: &[Finding]) -> String {
 }
 
 impl Cluster {
-    fn problems(&self) -> Result<Vec<Finding>, String> {
-        // The first node is usually the conductor, which one fault cuts off.
-        let last = &self.nodes[self.nodes.len() - 1];
+    /// Asks the last node that is not `cut_off`.
+    fn problems(&self, cut_off: Option<&str>) -> Result<Vec<Finding>, String> {
+        let last = self.nodes.iter().rfind(|it| Some(it.name()) != cut_off);
+        let last = last.ok_or("there is no node to ask")?;
         let asked = self.ask_node(last, &["doctor"]);
         let mut report: Diagnosis = asked.or_else(|_| self.ask(&["doctor"]))?;
         // No fault causes that one, so it must not pass for an alarm.
@@ -36,7 +37,11 @@ impl Cluster {
         nemeses: &[Nemesis],
         failure: Option<&str>,
     ) -> Result<(), String> {
-        let problems = self.problems()?;
+        let cut_off = match nemeses.contains(&Nemesis::CallsBlocked) {
+            true => self.status()?.control.members.into_iter().next(),
+            false => None,
+        };
+        let problems = self.problems(cut_off.as_deref())?;
         let said = format!(
             "a client gets {}; doctor says {}",
             failure.unwrap_or("200"),
@@ -67,7 +72,7 @@ impl Cluster {
     /// Waits until the report is clear. Damage outlasts its fault, so then only the service counts.
     pub(in crate::chaos) fn await_clear(&self, cured: Instant) -> Result<(), String> {
         wait(CLEARS_WITHIN.saturating_sub(cured.elapsed()), || {
-            let mut problems = self.problems()?;
+            let mut problems = self.problems(None)?;
             problems.retain(|it| !self.has_rotted || it.claim == Some(ClaimKind::Serving));
             if problems.is_empty() {
                 eprintln!(
@@ -90,7 +95,7 @@ impl Cluster {
             machine.start(&[])?;
             self.wait_ready(PATIENCE)?;
             self.wait_whole(PATIENCE)?;
-            let problems = self.problems()?;
+            let problems = self.problems(None)?;
             if !problems.is_empty() {
                 self.wrongs
                     .push(format!("after a restart, doctor says {}", words(&problems)));
