@@ -84,7 +84,7 @@ fn a_power_loss_in_a_move_or_in_compaction_costs_no_rebuild() {
         fill(&engine, 20);
         disk.crash_after(after);
         drop(now(engine.upgrade_index(None)));
-        drop(now(engine.compact_once(u64::MAX)));
+        while now(engine.compact_once(u64::MAX)).is_ok_and(|it| it.has_more) {}
         let is_done = !disk.is_down();
         ssd.crash();
         disk.crash();

@@ -377,7 +377,14 @@ fn a_removal_that_rots_still_removes() {
     }
     let found = scrub(&engine);
     assert!(found.rotten.is_empty() && !found.bad_segments.is_empty());
-    leave(&engine, &found.bad_segments);
+    now(engine.checkpoint()).unwrap();
+    now(engine.leave_segments(&found.bad_segments)).unwrap();
+    // With a checkpoint after each step, compaction takes no other segment along.
+    assert!((0..1000).any(|_| {
+        assert!(now(engine.compact_once(1 << 20)).unwrap().rot.is_empty());
+        now(engine.checkpoint()).unwrap();
+        engine.segments_left(&found.bad_segments) == 0
+    }));
     assert!(segments(&disk).contains(&first), "it shows nothing");
     engine.quiet();
     drop(engine);
