@@ -123,9 +123,16 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
         };
         let scrubs = || node.scrub_status()[0].last.as_ref().unwrap().number;
         for is_ordered in [false, true] {
+            // A disk that was woken first collects its garbage.
+            for _ in 0..30 {
+                sleep(Duration::from_secs(2)).await;
+                if resting().await == 3 {
+                    break;
+                }
+            }
+            let garbage = node.garbage_totals().all;
             sleep(Duration::from_secs(20)).await;
             let before = (platter.operations(), scrubs());
-            let garbage = node.garbage_totals().all;
             assert_eq!(resting().await, 3);
             sleep(Duration::from_secs(30)).await;
             assert_eq!((platter.operations(), scrubs()), before);
