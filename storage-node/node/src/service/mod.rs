@@ -21,7 +21,7 @@ use ringfort_engine::budget::{Account, next_turn};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::read_rank;
-use ringfort_types::id::{BucketId, Payload};
+use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
@@ -93,8 +93,8 @@ fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
 
 async fn read(node: Node, request: ReadRequest) -> Answer {
     let disk = node.disk(request.to.disk)?;
-    // Idle jobs keep reading the catalog, from memory.
-    if request.wants_body && request.key.bucket != BucketId::SYSTEM {
+    // Idle jobs and health reports keep reading the system's own rows, from memory.
+    if request.wants_body && !request.key.bucket.may_use_reserve() {
         disk.engine().note_use();
     }
     let (reply, body) = disk.read(request).await?;
