@@ -422,6 +422,9 @@ impl Settings {
             || self.theme == Theme::BusyKeys
             || self.has(Feature::Lifecycle)
             || self.has(Feature::Tiers)
+            // The daily pass frees their hidden versions.
+            || self.has(Feature::Snapshots)
+            || self.has(Feature::TwoSites)
     }
 
     /// Small segments and early checkpoints, so that all of the engine has its part in a short run.
