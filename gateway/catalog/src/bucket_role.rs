@@ -7,6 +7,7 @@ use crate::model::bucket::{BucketRole, RoleState, Term};
 use crate::paired_bucket::{LEADER_LOCK, SITE_REMOTE};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
+use ringfort_ring::level::Level;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
@@ -15,7 +16,7 @@ use ringfort_types::form::ExtensionTag;
 use std::sync::Arc;
 
 const ROLE: Extension<BucketRole> = Extension::new(ExtensionTag::BUCKET_ROLE);
-/// The date of the last role that a planned switch gave. An older release leaves it behind when the role changes.
+/// The date of the last role that a planned switch gave, from feature level 5.
 const HANDED_OVER: Extension<u64> = Extension::new(ExtensionTag::optional(141));
 /// For how long after a planned switch clients are told to try again, while their load balancer or name server catches up.
 const SWITCH_GRACE_MS: u64 = 60_000;
@@ -141,6 +142,9 @@ impl Catalog {
             let current = to_bucket(&bucket.name, record)?;
             let role = decide(&current);
             let mut next = raising(record).with_role(role.as_ref());
+            if self.level() < Some(Level(5)) {
+                next.extensions.set(HANDED_OVER, None);
+            }
             if current.accepts_writes() && current.has_site_rule() {
                 next.extensions.set(LEADER_LOCK, current.lock.as_ref());
             }
