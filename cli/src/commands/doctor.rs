@@ -29,7 +29,8 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let mut report = look(&client).await?;
     if report.findings.iter().any(|finding| finding.may_pass) {
-        report = look_again(&client, &report).await?;
+        tokio::time::sleep(SECOND_LOOK).await;
+        report = confirmed(&report, look(&client).await?);
     }
     let report = with_own_clock(report, Environment::os().now_ms());
     args.admin.print(&report, |report| match args.verbose {
@@ -50,15 +51,6 @@ pub(crate) async fn look(client: &AdminClient) -> Result<Diagnosis, AdminError> 
         true => conclude(report),
         false => report,
     })
-}
-
-/// Gets the report again after a pause, without what has passed.
-pub(crate) async fn look_again(
-    client: &AdminClient,
-    first: &Diagnosis,
-) -> Result<Diagnosis, AdminError> {
-    tokio::time::sleep(SECOND_LOOK).await;
-    Ok(confirmed(first, look(client).await?))
 }
 
 /// Prints lines that may hold clients' names.

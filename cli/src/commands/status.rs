@@ -8,7 +8,7 @@ use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::doctor::SECOND_LOOK;
+use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed};
 use ringfort_admin_api::health::{
     ControlState, Diagnosis, GetOverview, HealthState, REPORT_TIMEOUT,
 };
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let (status, report) = match args.admin.json {
         true => (client.call(GetStatus {}).await?, None),
         false => {
-            let (status, report) = overview(&client).await?;
+            let (status, report) = overview(|deadline| look(&client, deadline)).await?;
             (status, Some(report))
         }
     };
@@ -73,13 +73,11 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
 }
 
 /// The status, and the report that `doctor` prints or why there is none.
-async fn overview(
-    client: &AdminClient,
-) -> Result<(ClusterStatus, Result<Diagnosis, String>), AdminError> {
-    let began = Instant::now();
-    let deadline = began + REPORT_TIMEOUT;
-    let (status, mut report) = match client.call(GetOverview {}).await {
-        Ok(both) => (both.status, both.report.ok_or_else(|| TOO_SLOW.to_owned())),
+type Look = (ClusterStatus, Result<Diagnosis, String>);
+
+async fn look(client: &AdminClient, deadline: Instant) -> Result<Look, AdminError> {
+    match client.call(GetOverview {}).await {
+        Ok(both) => Ok((both.status, both.report.ok_or_else(|| TOO_SLOW.to_owned()))),
         // Releases before 0.5.0 serve them only separately.
         Err(AdminError::Refused { status: 404, .. }) => {
             let report = async {
@@ -89,26 +87,34 @@ async fn overview(
                     .map_err(|error| error.to_string())
             };
             let (status, report) = tokio::join!(client.call(GetStatus {}), report);
-            (status?, report)
+            Ok((status?, report))
         }
-        Err(error) => return Err(error),
-    };
-    if let Ok(first) = &mut report
+        Err(error) => Err(error),
+    }
+}
+
+/// Looks twice if a problem may pass. The status and the report always come from the same look.
+async fn overview<F: Future<Output = Result<Look, AdminError>>>(
+    mut look: impl FnMut(Instant) -> F,
+) -> Result<Look, AdminError> {
+    let began = Instant::now();
+    let deadline = began + REPORT_TIMEOUT;
+    let (status, report) = look(deadline).await?;
+    if let Ok(first) = &report
         && first.needs_second_look()
         && began.elapsed() * 2 + SECOND_LOOK <= REPORT_TIMEOUT
     {
-        let second = timeout_at(deadline, doctor::look_again(client, first)).await;
+        tokio::time::sleep(SECOND_LOOK).await;
         // Without a second look, the first one stands.
-        if let Ok(Ok(second)) = second {
-            *first = second;
+        if let Ok(Ok((status, Ok(second)))) = timeout_at(deadline, look(deadline)).await {
+            return Ok((status, Ok(confirmed(first, second))));
         }
     }
     Ok((status, report))
 }
 
 fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<String> {
-    // The report may be seconds newer than the status.
-    let replication = report.map_or(&status.replication, |it| &it.replication);
+    let replication = &status.replication;
     let health = match report {
         Ok(report) if report.state == HealthState::Healthy => report.headline.clone(),
         Ok(report) => format!(
@@ -425,6 +431,36 @@ mod tests {
     use super::*;
     use ringfort_admin_api::health::ReplicationState;
     use ringfort_admin_api::layout::Evenness;
+
+    /// Three nodes, of which so many answer.
+    fn seen(answering: usize) -> Look {
+        let mut status = ClusterStatus {
+            cluster_id: Some("c".to_owned()),
+            nodes: Vec::from_iter((0..3).map(|at| NodeState {
+                name: format!("n{at}"),
+                is_reachable: at < answering,
+                ..NodeState::default()
+            })),
+            ..ClusterStatus::default()
+        };
+        status.replication.is_whole = answering == 3;
+        let report = ringfort_admin_api::doctor::report(&status);
+        assert!(answering == 3 || report.needs_second_look());
+        (status, Ok(report))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_lines_come_from_the_same_look() {
+        let unfinished = (seen(3).0, Err(TOO_SLOW.to_owned()));
+        for (second, is_back) in [(seen(3), true), (unfinished, false)] {
+            let mut looks = vec![second, seen(2)];
+            let next = |_| std::future::ready(Ok(looks.pop().unwrap()));
+            let (status, report) = overview(next).await.unwrap();
+            let text = summary(&status, report.as_ref()).join("\n");
+            assert_eq!(text.contains("replicated  YES"), is_back, "{text}");
+            assert_eq!(text.contains("3 of 3 nodes answer"), is_back, "{text}");
+        }
+    }
 
     #[test]
     fn what_is_left_to_move_is_told_until_nothing_is() {
