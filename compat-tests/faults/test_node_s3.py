@@ -1,7 +1,9 @@
 """Three equal nodes that serve S3, and the certificates of processes that are removed from their cluster."""
 
 import json
+import os
 import subprocess
+from pathlib import Path
 from urllib.request import Request
 
 import pytest
@@ -10,7 +12,7 @@ from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, free_ports, http_status
 from harness.made import made_bytes
 from harness.names import fresh_name
-from harness.process import wait_until
+from harness.process import ManagedProcess, wait_until
 
 MIB = 1 << 20
 
@@ -125,3 +127,24 @@ def test_a_revoked_gateway_is_shut_out_for_good(three, name):
     three.restart(three.nodes[0])
     status = three.status()
     assert status["gateways"] == [] and gateway in status["revoked"]
+
+
+def test_a_node_that_restarts_without_its_flags_says_what_is_off(tmp_path: Path) -> None:
+    binary, data = os.environ["RINGFORT_BIN"], tmp_path / "n1"
+    peers, admin, s3 = (f"127.0.0.1:{port}" for port in free_ports(3))
+    init = [binary, "cluster", "init", "--data", data, "--listen", peers, "--admin-listen", admin]
+    subprocess.run(init, check=True, capture_output=True, env=os.environ | FEW_PARTITIONS)
+
+    def notices(start: str, *flags: str) -> list[str]:
+        log = tmp_path / f"{start}.log"
+        node = ManagedProcess(start, [binary, "node", "--data", data, "--drain-delay", "0s", *flags], log)
+        node.start()
+        try:
+            wait_until(lambda: "the storage node is running" in log.read_text(), "the start", 60)
+        finally:
+            node.terminate()
+        return [it for it in ("serves no S3", "TLS was on") if it in log.read_text()]
+
+    usual = ("--s3-listen", s3, "--tls-self-signed")
+    assert notices("plain", "--s3-listen", s3) == notices("first", *usual) == notices("same", *usual) == []
+    assert notices("bare") == ["serves no S3", "TLS was on"]

@@ -190,6 +190,9 @@ impl ProcessKind for NodeProcess {
         let settings = &self.settings;
         let console = process.endpoint.console();
         tracing::info!(name = %settings.name, listen = %settings.listen, admin = %settings.admin_listen, %console, "the storage node is running");
+        if self.args.s3_listen.is_none() {
+            tracing::info!("this node serves no S3: for that, give --s3-listen at every start");
+        }
     }
 }
 
