@@ -1,6 +1,7 @@
 //! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes, and it
 //! spreads over zones.
 
+use ringfort_admin_api::control_set::{self, Candidate};
 use ringfort_admin_api::layout::{LayoutNode, LayoutState};
 
 /// What the choice takes into account: nodes and disks, as an operator names them.
@@ -23,7 +24,7 @@ pub(crate) fn control_for(
     around: &ControlConstraints<'_>,
 ) -> Option<Vec<String>> {
     let is_control = |node: &&LayoutNode| layout.control.contains(&node.name);
-    let mut control: Vec<&LayoutNode> = layout.nodes.iter().filter(is_control).collect();
+    let control: Vec<&LayoutNode> = layout.nodes.iter().filter(is_control).collect();
     let mut others: Vec<&LayoutNode> = layout.nodes.iter().collect();
     let stays = |node: &LayoutNode| {
         let is_leaving = |what: &&str| is_named(node, what) || has_disk(node, what);
@@ -41,32 +42,18 @@ pub(crate) fn control_for(
     if !layout.control_before.is_empty() {
         return None;
     }
-    while control.len() < size {
-        let is_beside_one = |node: &LayoutNode| control.iter().any(|one| one.zone == node.zone);
-        let rank = |at: &usize| (is_unused(others[*at]), is_beside_one(others[*at]), *at);
-        let next = (0..others.len()).min_by_key(rank)?;
-        control.push(others.remove(next));
-    }
-    control.sort_by_key(|node| !stays(node));
-    others.sort_by_key(|node| is_unused(node));
-    let control = spread(&control, &others).unwrap_or(control);
-    let is_changed = control.iter().any(|node| !is_control(node));
-    is_changed.then(|| control.iter().map(|node| node.id.clone()).collect())
-}
-
-/// A set of the same size in which no zone has a majority, with as many of the members as possible.
-fn spread<'a>(
-    members: &[&'a LayoutNode],
-    others: &[&'a LayoutNode],
-) -> Option<Vec<&'a LayoutNode>> {
-    let mut chosen: Vec<&LayoutNode> = Vec::new();
-    for node in members.iter().chain(others) {
-        let beside = chosen.iter().filter(|one| one.zone == node.zone).count();
-        if beside < members.len() / 2 && chosen.len() < members.len() {
-            chosen.push(node);
-        }
-    }
-    (chosen.len() == members.len()).then_some(chosen)
+    let nodes = control.iter().chain(&others).map(|node| Candidate {
+        name: &node.id,
+        zone: &node.zone,
+        rank: match is_control(node) {
+            true => u8::from(!stays(node)),
+            false => 2 + u8::from(is_unused(node)),
+        },
+    });
+    let size = size.max(control.len());
+    let ids = control_set::choose(&Vec::from_iter(nodes), size, size)?;
+    let is_changed = ids.iter().any(|id| control.iter().all(|it| it.id != *id));
+    is_changed.then(|| ids.into_iter().map(str::to_owned).collect())
 }
 
 pub(crate) fn is_named(node: &LayoutNode, what: &str) -> bool {

@@ -1,10 +1,11 @@
 //! Findings about the control set: its margin, its shape, and members that decide nothing.
 
 use super::{note, problem};
+use crate::control_set::{self, Candidate};
 use crate::figures::quoted;
 use crate::finding::FindingCode;
 use crate::health::Finding;
-use crate::message::{ClusterStatus, NodeState};
+use crate::message::ClusterStatus;
 use ringfort_wire::message::{DiskFault, RestoreMark};
 use std::collections::BTreeMap;
 
@@ -46,7 +47,7 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
         )
         .risking(format!("Until it has a majority, {NO_DECISIONS}."))
     } else if members > 1 && answering == most && !silent.is_empty() {
-        let others = choose_control(status, members, Prefer::Members)
+        let others = propose(status, members, members)
             .map_or(String::new(), |command| {
                 format!(", or replace the nodes that do not answer: {command}")
             });
@@ -79,7 +80,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         None => "Start the nodes that are down, and run `ringfort doctor` again.".to_owned(),
     };
     if members > 0 && members.is_multiple_of(2) {
-        let choose = |count| choose_control(status, count, Prefer::Members);
+        let choose = |count| propose(status, count, count);
         findings.push(problem(
             FindingCode::ControlEven,
             "",
@@ -87,7 +88,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             run(choose((members + 1).min(5)).or_else(|| choose(members - 1))),
         ));
     } else if members == 1
-        && let Some(command) = choose_control(status, 3, Prefer::Members)
+        && let Some(command) = propose(status, 3, 3)
     {
         findings.push(note(
             FindingCode::ControlAlone,
@@ -114,44 +115,23 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             FindingCode::ControlInOneZone,
             "",
             format!("{seated} of the {members} nodes of the control set are in zone {zone}."),
-            run(choose_control(status, members, Prefer::Zones)),
+            run(propose(status, members, *seated - 1)),
         );
         findings.push(finding.risking(format!("If that zone fails, {NO_DECISIONS}.")));
     }
 }
 
-/// What matters most in a new control set.
-#[derive(Clone, Copy)]
-enum Prefer {
-    /// Keep the members that answer.
-    Members,
-    /// Use as many zones as possible.
-    Zones,
-}
-
-/// The command that makes `count` able nodes the control set; `None` if there are too few.
-fn choose_control(status: &ClusterStatus, count: usize, prefer: Prefer) -> Option<String> {
-    let control = &status.control;
-    let mut able: Vec<&NodeState> = status
-        .nodes
-        .iter()
+/// The command that makes `count` able nodes the control set, with at most `zone_max` in one zone; `None` if there are too few.
+fn propose(status: &ClusterStatus, count: usize, zone_max: usize) -> Option<String> {
+    let able = (status.nodes.iter())
         .filter(|node| node.is_reachable && node.watch.standing != "out")
-        .filter(|node| !control.lost.contains(&node.name))
-        .collect();
-    let mut chosen: Vec<&NodeState> = Vec::new();
-    while chosen.len() < count {
-        let cost = |node: &NodeState| {
-            let is_new = usize::from(!control.answering.contains(&node.name));
-            let in_zone = chosen.iter().filter(|one| one.zone == node.zone).count();
-            match prefer {
-                Prefer::Members => (is_new, in_zone),
-                Prefer::Zones => (in_zone, is_new),
-            }
-        };
-        let best = (0..able.len()).min_by_key(|at| cost(able[*at]))?;
-        chosen.push(able.remove(best));
-    }
-    let names: Vec<&str> = chosen.iter().map(|node| node.name.as_str()).collect();
+        .filter(|node| !status.control.lost.contains(&node.name))
+        .map(|node| Candidate {
+            name: &node.name,
+            zone: &node.zone,
+            rank: u8::from(!status.control.answering.contains(&node.name)),
+        });
+    let names = control_set::choose(&Vec::from_iter(able), count, zone_max)?;
     Some(control_command(&names))
 }
 
@@ -167,7 +147,7 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let control = &status.control;
     let members = control.members.len();
     for name in &control.lost {
-        let choose = |count| choose_control(status, count, Prefer::Members);
+        let choose = |count| propose(status, count, count);
         let remedy = match (control.answering.len() > members / 2, choose(members), choose(1)) {
             (true, Some(command), _) => format!("Replace it in the control set: {command}."),
             // A node that has left the control set is no longer bound by what it forgot.
