@@ -6,7 +6,7 @@ use crate::figures::quoted;
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
-use ringfort_wire::message::{DiskFault, RestoreMark};
+use ringfort_wire::message::{DiskFault, DiskNote};
 use std::collections::BTreeMap;
 
 const NO_DECISIONS: &str = "nothing can join or move, and lost replicas are not rebuilt";
@@ -199,16 +199,15 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(finding.passing());
         }
     }
-    let disk_with =
-        |line: &str| (status.disks()).find(|it| it.1.recovery.iter().any(|it| it == line));
-    if let Some((node, disk)) = disk_with(RestoreMark::IS_NEEDED) {
+    let disk_with = |note: DiskNote| status.disks().find(|it| note.is_in(&it.1.recovery));
+    if let Some((node, disk)) = disk_with(DiskNote::CopyNotRestored) {
         let what = super::disks::name(node, disk) + " was copied while it ran, or after a crash.";
         let remedy = "If the store comes from a backup, stop every node, and run `ringfort cluster restore` on each, with --to-pin if \
                       the backup was pinned. If you only moved disks that were not in use, delete their files `member/running`, and restart.";
         let finding = problem(CopyNotRestored, "", what, remedy);
         findings.push(finding.risking("Objects of any age may be missing or unreadable."));
     }
-    if disk_with(RestoreMark::HAS_LIST).is_some() {
+    if disk_with(DiskNote::PerhapsDeleted).is_some() {
         let what = "The restore has found objects, access keys or roles that were perhaps deleted.";
         let remedy = "`ringfort unsafe-recover --restored` lists them.";
         findings.push(note(PerhapsDeleted, "", what.to_owned(), remedy));

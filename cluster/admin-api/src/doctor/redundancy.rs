@@ -9,7 +9,7 @@ use crate::finding::FindingCode;
 use crate::health::{Finding, pieces};
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::{obstacle, unused_disk};
-use ringfort_wire::message::DiskStatus;
+use ringfort_wire::message::DiskNote;
 
 /// A scrub that should have begun so long ago is late, in milliseconds. A node looks at its clock once a minute.
 const SCRUB_LATE_MS: u64 = 10 * 60_000;
@@ -148,7 +148,7 @@ fn late_checks(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn is_resting(disk: &DiskState) -> bool {
-    disk.recovery.iter().any(|it| it == DiskStatus::RESTING)
+    DiskNote::Resting.is_in(&disk.recovery)
 }
 
 /// Passes that will not end before the next is due. One that has taken two periods is a problem.

@@ -67,9 +67,33 @@ pub struct NodeStatusReply {
     pub disks: Vec<DiskStatus>,
 }
 
-impl DiskStatus {
-    /// A line of `recovery`, since this type cannot gain a field.
-    pub const RESTING: &str = "it is unused, and left alone so that it can spin down";
+/// A fact about a disk that the health report acts on. It travels as a line of [`DiskStatus::recovery`], since that type cannot gain a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskNote {
+    /// It may have spun down.
+    Resting,
+    /// It is a live copy that `cluster restore` has not prepared.
+    CopyNotRestored,
+    /// A restore has listed keys that were perhaps deleted, since the disk started.
+    PerhapsDeleted,
+}
+
+impl DiskNote {
+    /// Its line. Other releases compare these words, so they never change.
+    #[must_use]
+    pub const fn line(self) -> &'static str {
+        match self {
+            Self::Resting => "it is unused, and left alone so that it can spin down",
+            Self::CopyNotRestored => "its files were copied without a clean stop, and not restored",
+            Self::PerhapsDeleted => "the restore found keys that were perhaps deleted",
+        }
+    }
+
+    /// Whether a disk's lines have it.
+    #[must_use]
+    pub fn is_in(self, lines: &[String]) -> bool {
+        lines.iter().any(|line| line == self.line())
+    }
 }
 
 /// A disk's status.
@@ -311,4 +335,23 @@ pub struct SeenHorizonsRequest {
 pub struct SeenHorizonsReply {
     /// In the order of the disks; zero: not seen.
     pub horizons: Vec<Timestamp>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DiskNote::{CopyNotRestored, PerhapsDeleted, Resting};
+
+    #[test]
+    fn notes_on_disks_keep_their_words() {
+        let notes = [Resting, CopyNotRestored, PerhapsDeleted];
+        let sent = [
+            "it is unused, and left alone so that it can spin down",
+            "its files were copied without a clean stop, and not restored",
+            "the restore found keys that were perhaps deleted",
+        ];
+        for (note, line) in notes.into_iter().zip(sent) {
+            let lines = [format!("the index was rebuilt: {}", sent[0]), line.into()];
+            assert_eq!(notes.map(|it| it.is_in(&lines)), notes.map(|it| it == note));
+        }
+    }
 }

@@ -112,10 +112,6 @@ pub struct RestoreMark {
 impl RestoreMark {
     /// From this many keys on, only the log names further ones.
     pub const LISTED_MAX: usize = 2_000;
-    /// The line in the status of a disk that has listed any since it started.
-    pub const HAS_LIST: &str = "the restore found keys that were perhaps deleted";
-    /// The line in the status of a live copy that `cluster restore` has not prepared.
-    pub const IS_NEEDED: &str = "its files were copied without a clean stop, and not restored";
 }
 
 /// Hand over the certificate authority and what it needs to admit members.

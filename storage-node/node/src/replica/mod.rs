@@ -51,7 +51,7 @@ use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::message::{DiskClaim, DiskFault, DiskStatus, RestoreMark, SyncStatusReply};
+use ringfort_wire::message::{DiskClaim, DiskFault, DiskNote, DiskStatus, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};
 use std::sync::Arc;
@@ -348,7 +348,7 @@ impl DiskReplica {
         let report = &self.inner.recovery;
         let mut words = Vec::new();
         if self.engine().is_resting() {
-            words.push(DiskStatus::RESTING.to_owned());
+            words.push(DiskNote::Resting.line().to_owned());
         }
         if self.inner.start.was_old_copy() {
             words.push(
@@ -357,10 +357,10 @@ impl DiskReplica {
             );
         }
         if self.start().was_restored && !self.start().mark.lock().perhaps_deleted.is_empty() {
-            words.push(RestoreMark::HAS_LIST.to_owned());
+            words.push(DiskNote::PerhapsDeleted.line().to_owned());
         }
         if self.start().is_live_copy() {
-            words.push(RestoreMark::IS_NEEDED.to_owned());
+            words.push(DiskNote::CopyNotRestored.line().to_owned());
         }
         if let Some(why) = &report.index_rebuilt {
             words.push(format!("the index was rebuilt: {why}"));

@@ -256,7 +256,7 @@ fn a_resting_disk_may_put_off_its_scrub_for_a_week_only() {
     for (days, wanted) in [(6, None), (9, Some(true))] {
         let mut status = healthy();
         let disk = &mut status.nodes[0].disks[0];
-        disk.recovery = vec![ringfort_wire::message::DiskStatus::RESTING.to_owned()];
+        disk.recovery = vec![ringfort_wire::message::DiskNote::Resting.line().to_owned()];
         disk.scrub.get_or_insert_default().next_ms = status.at_ms - days * DAY_MS;
         assert_eq!(is_problem(&status, "scrub-overdue"), wanted);
     }

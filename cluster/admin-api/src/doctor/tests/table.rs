@@ -117,7 +117,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         DiskResting => disk(it)
             .recovery
-            .push(ringfort_wire::message::DiskStatus::RESTING.into()),
+            .push(ringfort_wire::message::DiskNote::Resting.line().into()),
         RotUnmended => {
             let scrub = disk(it).scrub.get_or_insert_default();
             scrub.last.get_or_insert_default().found = 1;
@@ -231,10 +231,10 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         CopyNotRestored => it.nodes[0].disks[0]
             .recovery
-            .push(ringfort_wire::message::RestoreMark::IS_NEEDED.into()),
+            .push(ringfort_wire::message::DiskNote::CopyNotRestored.line().into()),
         PerhapsDeleted => it.nodes[0].disks[0]
             .recovery
-            .push(ringfort_wire::message::RestoreMark::HAS_LIST.into()),
+            .push(ringfort_wire::message::DiskNote::PerhapsDeleted.line().into()),
         TooFewZones => it.nodes[0].zone = "a".into(),
         LayoutBehind => it.nodes[1].layout_version = Some(6),
         MovesPaused => it.replication.is_balancing_paused = true,
