@@ -61,7 +61,7 @@ pub(super) struct EditContext<'a> {
 pub enum IfHeld {
     /// Nothing.
     Refuse,
-    /// The version leaves the key, and its row stays. It needs feature level 5, and must be the edit's only removal.
+    /// The version leaves the key, and its row stays. It needs feature level 5, and the edit must not have promoted the version.
     Hide,
     /// Removes a delete marker that covers nothing: no snapshot shows the key either way.
     DropLoneMarker,
