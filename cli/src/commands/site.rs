@@ -194,6 +194,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         (None, None) => return Err(Failure::usage(NO_CONSENT)),
     };
     let body = AddSite {
+        requires_schedule: false,
         invitation,
         options,
     };

@@ -19,7 +19,8 @@ pub fn choose<'a>(nodes: &[Candidate<'a>], count: usize, zone_max: usize) -> Opt
         while chosen.len() < count {
             let in_zone = |zone: &str| chosen.iter().filter(|it| it.zone == zone).count();
             left.retain(|it| in_zone(it.zone) < most);
-            let best = (0..left.len()).min_by_key(|at| (left[*at].rank, in_zone(left[*at].zone)))?;
+            let best =
+                (0..left.len()).min_by_key(|at| (left[*at].rank, in_zone(left[*at].zone)))?;
             chosen.push(left.remove(best));
         }
         Some(chosen.iter().map(|it| it.name).collect())
@@ -39,7 +40,9 @@ mod tests {
                 zone: name.trim_end_matches(char::is_numeric),
                 rank: u8::from(at >= 3),
             }));
-            choose(&nodes, count, zone_max).unwrap_or_default().join(" ")
+            choose(&nodes, count, zone_max)
+                .unwrap_or_default()
+                .join(" ")
         };
         assert_eq!(chosen("a1 a2 a3 b1 c1", 3, 3), "a1 b1 c1");
         assert_eq!(chosen("a1 a2 a3 b1 b2 c1", 5, 5), "a1 a2 b1 c1 b2");

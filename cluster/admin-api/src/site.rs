@@ -105,6 +105,9 @@ pub struct AddSite {
     pub invitation: Option<String>,
     /// They replace all earlier ones.
     pub options: SiteOptions,
+    /// Whether to refuse a follower that has no schedule of snapshots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_schedule: bool,
 }
 
 /// Asks for a comparison.

@@ -137,10 +137,12 @@ impl Sites {
         pair.pairing.options = request.options.clone();
         pair.pairing.standing().check_leads()?;
         self.check_options(&pair)?;
-        let (other, _) = self
-            .peer(&pair)?
-            .call(pair.pairing.standing(), Purpose::Greet)
-            .await?;
+        let purpose = match request.requires_schedule {
+            true => Purpose::GreetIfScheduled,
+            false => Purpose::Greet,
+        };
+        let own = pair.pairing.standing();
+        let (other, _) = self.peer(&pair)?.call(own, purpose).await?;
         let (new, fingerprint) = (pair.pairing.clone(), pair.pairing.fingerprint);
         let is_new = new.peer.is_none();
         if is_new {

@@ -42,6 +42,8 @@ pub(crate) enum Purpose {
     Offer(Box<Offer>),
     /// The sender has stopped leading, and asks the receiver to lead, if that still has this revision.
     HandOver(u64),
+    /// From level 5: a greeting that fails, and changes nothing, unless the receiver has a schedule of snapshots.
+    GreetIfScheduled,
 }
 
 /// The leader's items.
@@ -142,6 +144,7 @@ impl Peer<'_> {
         standing: Standing,
         purpose: Purpose,
     ) -> Result<(Standing, Option<Box<Outcome>>), SiteError> {
+        let level = 4 + u8::from(matches!(purpose, Purpose::GreetIfScheduled));
         let request = encode(&Request { standing, purpose });
         let body = self.secret.seal(REQUEST, &request, self.environment);
         let context = answer_context(&body);
@@ -156,7 +159,7 @@ impl Peer<'_> {
                     status: 400..=404, ..
                 },
             ) => format!(
-                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level 4 ({error})"
+                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level {level} ({error})"
             ),
             Err(error) => error.to_string(),
         };

@@ -40,6 +40,12 @@ impl Sites {
         request: Request,
     ) -> Result<Option<Outcome>, SiteError> {
         let Request { standing, purpose } = &request;
+        let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
+        if needs_schedule && self.catalog.site_schedule().await?.is_none() {
+            return Err(SiteError::invalid(
+                "a full mirror needs snapshots at the follower: first run `ringfort site schedule` there",
+            ));
+        }
         let meet = |pairing: &mut Pairing| {
             pairing.meet(standing)?;
             let is_accepted = pairing.accept(standing, purpose);
@@ -53,7 +59,7 @@ impl Sites {
         self.fence(&pair.pairing).await?;
         match purpose {
             Purpose::Offer(offer) => self.carry_out(pair, offer).await.map(Some),
-            Purpose::Greet | Purpose::HandOver(_) => Ok(None),
+            Purpose::Greet | Purpose::GreetIfScheduled | Purpose::HandOver(_) => Ok(None),
         }
     }
 

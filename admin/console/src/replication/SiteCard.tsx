@@ -51,7 +51,7 @@ export function SiteCard() {
           mayManage && (
             <>
               <Button onPress={invite}>Follow a site</Button>
-              <Button onPress={() => lead(schedule !== null)}>Lead a site</Button>
+              <Button onPress={() => lead()}>Lead a site</Button>
             </>
           )
         }
@@ -70,7 +70,7 @@ export function SiteCard() {
       actions={
         <>
           <StateBadge state={stateOf(site)} />
-          {mayManage && <SiteMenu site={site} hasSchedule={schedule !== null} />}
+          {mayManage && <SiteMenu site={site} />}
         </>
       }
     >
@@ -80,14 +80,14 @@ export function SiteCard() {
   );
 }
 
-function SiteMenu({ site, hasSchedule }: { site: Site; hasSchedule: boolean }) {
+function SiteMenu({ site }: { site: Site }) {
   const leads = site.role === "leading";
   return (
     <ActionMenu
       label="Actions for the second site"
       actions={{
         "Compare now": leads && syncSites,
-        "Change options": leads && (() => lead(hasSchedule, site)),
+        "Change options": leads && (() => lead(site)),
         "Hand over": leads && (() => handOver()),
         "Take over": site.role === "following" && (() => promote()),
         [site.role === "invited" ? "Withdraw the invitation" : "End the pairing"]: () => endPairing(site),

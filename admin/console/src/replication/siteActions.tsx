@@ -73,7 +73,7 @@ export const endSchedule = () =>
     onSubmit: () => unwrap(admin.DELETE("/admin/v1/site/schedule")),
   });
 
-export function lead(hasSchedule: boolean, site?: Site) {
+export function lead(site?: Site) {
   const old = site?.options;
   openAction({
     title: old ? "Change the pairing" : "Lead another site",
@@ -120,8 +120,7 @@ export function lead(hasSchedule: boolean, site?: Site) {
             label="Deleting a version for good deletes its copy too"
             name="version_deletes"
             defaultChecked={old?.version_deletes}
-            disabled={!hasSchedule && !old?.version_deletes}
-            hint="First choose “Schedule snapshots” at both sites. A purge takes what was written since the follower’s last snapshot."
+            hint="First choose “Schedule snapshots” at the follower, and here too for after a switch. A purge takes what was written since the follower’s last snapshot."
           />
         </MoreOptions>
       </>
@@ -144,7 +143,9 @@ export function lead(hasSchedule: boolean, site?: Site) {
         ca_pem: (await givenFile(values, "ca")?.text()) ?? old?.ca_pem,
         version_deletes: values.has("version_deletes"),
       };
-      await unwrap(admin.PUT("/admin/v1/site", { body: { invitation: given(values, "invitation"), options } }));
+      const requires_schedule = (options.version_deletes && !old?.version_deletes) || undefined;
+      const body = { invitation: given(values, "invitation"), options, requires_schedule };
+      await unwrap(admin.PUT("/admin/v1/site", { body }));
       await sync(false, progress);
     },
   });

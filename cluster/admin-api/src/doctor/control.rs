@@ -47,10 +47,9 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
         )
         .risking(format!("Until it has a majority, {NO_DECISIONS}."))
     } else if members > 1 && answering == most && !silent.is_empty() {
-        let others = propose(status, members, members)
-            .map_or(String::new(), |command| {
-                format!(", or replace the nodes that do not answer: {command}")
-            });
+        let others = propose(status, members, members).map_or(String::new(), |command| {
+            format!(", or replace the nodes that do not answer: {command}")
+        });
         problem(
             FindingCode::ControlWithoutMargin,
             "",

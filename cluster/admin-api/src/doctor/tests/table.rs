@@ -229,12 +229,16 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         RestoreMerging => {
             it.nodes[0].disks[0].fault = Some(ringfort_wire::message::DiskFault::Merging)
         }
-        CopyNotRestored => it.nodes[0].disks[0]
-            .recovery
-            .push(ringfort_wire::message::DiskNote::CopyNotRestored.line().into()),
-        PerhapsDeleted => it.nodes[0].disks[0]
-            .recovery
-            .push(ringfort_wire::message::DiskNote::PerhapsDeleted.line().into()),
+        CopyNotRestored => it.nodes[0].disks[0].recovery.push(
+            ringfort_wire::message::DiskNote::CopyNotRestored
+                .line()
+                .into(),
+        ),
+        PerhapsDeleted => it.nodes[0].disks[0].recovery.push(
+            ringfort_wire::message::DiskNote::PerhapsDeleted
+                .line()
+                .into(),
+        ),
         TooFewZones => it.nodes[0].zone = "a".into(),
         LayoutBehind => it.nodes[1].layout_version = Some(6),
         MovesPaused => it.replication.is_balancing_paused = true,

@@ -19,6 +19,7 @@ async fn pair(leader: &Site, follower: &Site) {
     };
     let invited = follower.gateway().sites().invite(&request).await.unwrap();
     let request = AddSite {
+        requires_schedule: false,
         invitation: Some(invited.invitation),
         options: SiteOptions {
             peer_url: "http://follower.test".to_owned(),

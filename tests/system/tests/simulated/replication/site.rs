@@ -28,6 +28,7 @@ async fn pair_up(here: &Site, there: &Site, existing: site::ExistingItems) {
     };
     let invited = there.gateway().sites().invite(&request).await.unwrap();
     let request = AddSite {
+        requires_schedule: false,
         invitation: Some(invited.invitation),
         options: SiteOptions {
             peer_url: "http://second.test".to_owned(),
@@ -419,5 +420,45 @@ fn each_site_has_its_own_snapshots_and_schedule() {
         .await;
         assert_eq!(list().await.schedule.unwrap().keep, 5);
         assert!(here.pairing().await.is_confirmed());
+    });
+}
+
+#[test]
+fn a_full_mirror_can_require_the_followers_schedule() {
+    on_sites(false, async |here, there| {
+        let existing = Some(site::ExistingItems::Keep);
+        let invite = InviteSite { existing };
+        let invited = there.gateway().sites().invite(&invite).await.unwrap();
+        let request = AddSite {
+            invitation: Some(invited.invitation),
+            options: SiteOptions {
+                peer_url: "http://second.test".to_owned(),
+                own_url: "http://first.test".to_owned(),
+                version_deletes: true,
+                ..SiteOptions::default()
+            },
+            requires_schedule: true,
+        };
+        let unpaired = [None, Some(SiteRole::Invited)];
+        let paired = [Some(SiteRole::Leading), Some(SiteRole::Following)];
+        for (scheduled, roles) in [(&here, unpaired), (&there, paired)] {
+            let schedule = Some(ringfort_catalog::SnapshotSchedule {
+                every_seconds: 3_600,
+                keep: 3,
+            });
+            scheduled
+                .gateway()
+                .catalog()
+                .set_site_schedule(schedule)
+                .await
+                .unwrap();
+            let added = here.gateway().sites().add(&request).await;
+            let is_refused = added.is_err_and(|it| it.to_string().contains("site schedule"));
+            assert_eq!(is_refused, roles == unpaired);
+            for (site, role) in [&here, &there].into_iter().zip(roles) {
+                let status = site.gateway().sites().status().await.unwrap();
+                assert_eq!(status.site.map(|it| it.role), role);
+            }
+        }
     });
 }

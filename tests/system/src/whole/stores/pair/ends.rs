@@ -246,6 +246,7 @@ impl Pair {
         };
         let add = || PutSite {
             body: AddSite {
+                requires_schedule: false,
                 invitation: invitation.clone(),
                 options: options.clone(),
             },
