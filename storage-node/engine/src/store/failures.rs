@@ -1,0 +1,86 @@
+//! Decides what a failure of the index or of a write means: a retry, a refusal, or a closed disk.
+
+use super::{DOUBT_NAME, Store};
+use crate::disk::{is_full, is_transient};
+use crate::index::{IndexError, TRIES};
+use crate::types::EngineError;
+use std::sync::Arc;
+
+impl Store {
+    /// Converts an index failure to the caller's error. Suspected damage is recorded for the next start.
+    pub fn doubt(&self, error: IndexError) -> EngineError {
+        let why = match error {
+            IndexError::Full => return EngineError::Full,
+            // The device that failed holds nothing but the index.
+            IndexError::Sync(why) if self.index.place().is_moved => why,
+            IndexError::Sync(why) => {
+                self.gate
+                    .close(&format!("a sync of the index failed: {why}"));
+                why
+            }
+            IndexError::Transient(message) => {
+                return EngineError::Io {
+                    what: "use the index".to_owned(),
+                    message,
+                };
+            }
+            IndexError::Doubt(why) => why,
+        };
+        let mut doubt = self.index_doubt.lock();
+        if doubt.is_none() {
+            tracing::error!(disk = %self.disk_id, why, "the index may be damaged; the next start rebuilds it");
+            *doubt = Some(why.clone());
+            // "The highest ballot wins" cannot be enforced without an index.
+            let why = format!("the index may be damaged ({why}); the next start rebuilds it");
+            self.gate.close_until_restart(&why);
+            // Statistics take this lock, and must not wait for the disk.
+            drop(doubt);
+            let disk = Arc::clone(&self.disk);
+            let note = move || {
+                disk.create(DOUBT_NAME, 0)
+                    .and_then(|_| disk.sync_directory())
+            };
+            let noted = self.watchdog.offload(note).and_then(|noted| noted);
+            if let Err(error) = noted
+                && error.kind() != std::io::ErrorKind::AlreadyExists
+            {
+                tracing::error!(disk = %self.disk_id, %error, "cannot note that the index may be damaged");
+            }
+        }
+        EngineError::Corrupt {
+            what: format!("the index: {why}"),
+            place: crate::index::redb_index::INDEX_NAME.to_owned(),
+        }
+    }
+
+    /// Reads the index. Any failed call, by any caller, ends all reads in progress; the next snapshot has the same data.
+    pub fn reading<T>(&self, read: impl Fn() -> Result<T, IndexError>) -> Result<T, EngineError> {
+        let mut result = read();
+        for _ in 1..TRIES {
+            if !matches!(result, Err(IndexError::Transient(_))) {
+                break;
+            }
+            let index = Arc::clone(&self.index);
+            let Ok(revived) = self.watchdog.offload(move || index.reopen_if_failed()) else {
+                break;
+            };
+            result = revived.and_then(|()| read());
+        }
+        result.map_err(|error| self.doubt(error))
+    }
+
+    /// Handles a failed write that touched no acknowledged data: a full disk or a transient error refuses only this change, and
+    /// anything else closes the disk.
+    pub fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
+        if is_full(error) {
+            EngineError::Full
+        } else if is_transient(error) {
+            EngineError::Io {
+                what: what.to_owned(),
+                message: error.to_string(),
+            }
+        } else {
+            self.gate.close(&format!("cannot {what}: {error}"))
+        }
+    }
+}
