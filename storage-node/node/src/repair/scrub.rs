@@ -9,19 +9,20 @@
 mod alone;
 mod board;
 mod mend;
+mod pass;
 
 use crate::replica::DiskReplica;
 use board::{NextAction, SavedScrubState, UnderWay};
-use mend::{PendingRepairs, describe_unmended};
+use mend::PendingRepairs;
 use parking_lot::Mutex;
+use pass::{Pass, PassEnd};
 use ringfort_coordinator::Coordinator;
-use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
+use ringfort_engine::scrub::ScrubCursor;
 use ringfort_engine::{Engine, EngineError};
 use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::DiskId;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::ScrubCounts;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -57,30 +58,12 @@ impl Default for ScrubPace {
     }
 }
 
-/// A disk that has not answered for this long is skipped until its next pass.
-const HANGS_AFTER: Duration = Duration::from_secs(600);
-
-fn hung() -> EngineError {
-    EngineError::Io {
-        what: "scrub a disk".to_owned(),
-        message: "it does not answer".to_owned(),
-    }
-}
-
 /// The rate of scheduled passes: enough to read all of a disk's bytes in three quarters of the interval.
 fn own_rate(pace: &ScrubPace, bytes: u64) -> u64 {
     let seconds = pace.every.as_secs().saturating_mul(3) / 4;
     let max = pace.bytes_per_s_max.max(1);
     let min = pace.bytes_per_s_min.clamp(1, max);
     (bytes / seconds.max(1)).clamp(min, max)
-}
-
-/// How a pass ended, if not with an error.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PassEnd {
-    Finished,
-    /// A newer order takes its place.
-    Superseded,
 }
 
 /// Everything that scrubs need.
@@ -244,313 +227,6 @@ impl Scrubber<'_> {
         if let Err(error) = disk.engine().write_note(bytes).await {
             tracing::debug!(%error, disk = %disk.id(), "cannot save the progress of a scrub");
         }
-    }
-}
-
-/// A running pass over one disk.
-struct Pass<'a> {
-    scrubber: &'a Scrubber<'a>,
-    disk: &'a DiskReplica,
-    id: DiskId,
-    /// Bytes per second.
-    rate: u64,
-    limiter: RateLimiter,
-    mending: PendingRepairs,
-    under_way: UnderWay,
-}
-
-impl Pass<'_> {
-    fn engine(&self) -> &Engine {
-        self.disk.engine()
-    }
-
-    fn is_mending(&self) -> bool {
-        self.under_way.pass.is_mending
-    }
-
-    async fn run(&mut self) -> Result<PassEnd, EngineError> {
-        if self.under_way.until == 0 {
-            self.under_way.until = self.engine().newest_segment();
-            self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
-        }
-        self.engine().check_writes()?;
-        self.disk.recheck_lost_pieces().await;
-        if self.read_segments().await? == PassEnd::Superseded {
-            return Ok(PassEnd::Superseded);
-        }
-        let is_scanned = self.engine().scan_index_file().await?;
-        if !is_scanned {
-            // Records in segments whose file is gone, if there are any.
-            let lost = self.engine().live_in(Vec::new()).await?;
-            self.found(lost).await?;
-        }
-        self.check_anchor().await?;
-        let doubt = self.read_index(is_scanned).await?;
-        let mut pinned = 0;
-        if self.is_mending() {
-            self.await_mended().await?;
-            self.mending.report_rows(&self.scrubber.coordinator);
-            pinned = self.leave_bad_segments().await?;
-        }
-        if let Some(why) = doubt {
-            self.under_way.pass.trouble = Some(if self.is_mending() {
-                // Last of all: it closes the disk for writes, and the next start needs intact segments to rebuild from.
-                self.engine().doubt_index(&why);
-                format!("the index may be damaged, and the next start rebuilds it: {why}")
-            } else {
-                format!("the index is damaged: {why}")
-            });
-        }
-        let left = self.under_way.pass.counts.unmended();
-        if left > 0 && self.is_mending() && self.under_way.pass.trouble.is_none() {
-            let unrecoverable = self.mending.unrecoverable(self.disk).len() as u64;
-            self.under_way.pass.trouble = Some(describe_unmended(left, unrecoverable, pinned));
-        }
-        Ok(PassEnd::Finished)
-    }
-
-    fn show(&self) {
-        let pass = &self.under_way.pass;
-        let total = pass.bytes_expected.max(pass.counts.bytes);
-        report::progress(pass.counts.bytes, Some(total), "bytes read");
-        let mut board = self.scrubber.board.lock();
-        board.show(self.id, &self.under_way.pass);
-    }
-
-    /// Waits until this many bytes are within the pass's pace.
-    async fn pace(&self, bytes: u64) {
-        self.engine().note_use();
-        ringfort_engine::budget::next_turn().await;
-        self.limiter
-            .take(usize::try_from(bytes).unwrap_or(usize::MAX))
-            .await;
-    }
-
-    fn piece_bytes(&self, most: u64) -> u64 {
-        self.limiter
-            .piece(usize::try_from(most).unwrap_or(usize::MAX)) as u64
-    }
-
-    async fn read_segments(&mut self) -> Result<PassEnd, EngineError> {
-        /// At most this many bytes are read again after a restart.
-        const KEEP_EVERY_BYTES: u64 = 256 << 20;
-        let mut read_since_kept = 0_u64;
-        let mut bad_places: Vec<CorruptLocation> = Vec::new();
-        let mut cursor = Some(self.under_way.cursor());
-        while let Some(at) = cursor {
-            if self.scrubber.board.lock().has_order(self.id) {
-                return Ok(PassEnd::Superseded);
-            }
-            let piece_bytes = match self.engine().does_seek() {
-                // Smaller pieces would spend the budget on seeks.
-                true => self.scrubber.pace.piece_bytes,
-                false => self.piece_bytes(self.scrubber.pace.piece_bytes),
-            };
-            let piece = self
-                .engine()
-                .scrub_piece(at, self.under_way.until, piece_bytes);
-            // A hung disk must not keep its turn for ever.
-            let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
-            let piece = piece.unwrap_or_else(|_| Err(hung()))?;
-            self.under_way.pass.counts.records += piece.records;
-            self.under_way.pass.counts.bytes += piece.bytes;
-            bad_places.extend(piece.bad_places);
-            self.found(piece.rotten).await?;
-            cursor = piece.next;
-            let is_segment_read = cursor.is_none_or(|next| next.segment != at.segment);
-            // A segment's bad places are judged together, once all of it has been read.
-            if is_segment_read && !bad_places.is_empty() {
-                self.judge(std::mem::take(&mut bad_places)).await?;
-            }
-            if self.mending.left() > 0 {
-                self.mending
-                    .settle(self.disk, &mut self.under_way.pass.counts)?;
-            }
-            if let Some(next) = cursor {
-                self.under_way.at = (next.segment, next.offset);
-            }
-            self.show();
-            read_since_kept += piece.bytes;
-            if read_since_kept >= KEEP_EVERY_BYTES
-                && self.is_quiet(&bad_places)
-                && !self.under_way.pass.is_ordered
-            {
-                read_since_kept = 0;
-                let kept = self
-                    .scrubber
-                    .board
-                    .lock()
-                    .kept_with(self.id, &self.under_way);
-                self.scrubber.keep(self.disk, &kept).await;
-            }
-            self.pace(piece.bytes).await;
-        }
-        Ok(PassEnd::Finished)
-    }
-
-    /// A restart forgets damage that is not repaired yet, so the position is not saved while there is any.
-    fn is_quiet(&self, bad_places: &[CorruptLocation]) -> bool {
-        bad_places.is_empty() && self.mending.left() == 0
-    }
-
-    /// Handles bytes of a segment that are not a record. Live records in them are reported as damaged. A place that held nothing
-    /// live is counted separately, and counts as repaired once the segment is gone.
-    async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
-        for place in &places {
-            tracing::warn!(
-                disk = %self.id,
-                segment = place.segment,
-                from = place.from,
-                to = place.to,
-                "part of a segment is not a valid record"
-            );
-        }
-        let rotten = self.engine().live_in(places.clone()).await?;
-        for place in &places {
-            let held_nothing = !rotten.iter().any(|rotten| rotten.lies_in(place));
-            self.under_way.pass.counts.bad_places += u64::from(held_nothing);
-            self.under_way
-                .bad_segments
-                .push((place.segment, u64::from(held_nothing)));
-        }
-        self.found(rotten).await
-    }
-
-    /// Notes damaged records, and tries to repair them at once.
-    async fn found(&mut self, rotten: Vec<Corruption>) -> Result<(), EngineError> {
-        let counts = &mut self.under_way.pass.counts;
-        let is_news = self.mending.take_in(rotten, counts);
-        if is_news && self.is_mending() {
-            self.mending
-                .run(self.disk, &self.scrubber.coordinator)
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn check_anchor(&mut self) -> Result<(), EngineError> {
-        if self.engine().check_anchor(self.is_mending()).await? {
-            tracing::warn!(disk = %self.id, "a slot of the anchor is damaged");
-            self.under_way.pass.counts.bad_places += 1;
-            self.under_way.pass.counts.mended += u64::from(self.is_mending());
-        }
-        Ok(())
-    }
-
-    /// Reads the index, and returns a description of any damage that was not repaired. If its file `is_scanned`, the walk
-    /// only adds the sums, at a seek for each page, and ends when clients come.
-    async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
-        // Not at the slower rate, because the walk holds a snapshot of the index.
-        let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
-        let clients = async {
-            while !self.scrubber.coordinator.clients().are_active() {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        };
-        let wrong = tokio::select! {
-            biased;
-            () = clients, if is_scanned => None,
-            wrong = self.engine().walk_index(rate) => wrong?,
-        };
-        let Some(wrong) = wrong else {
-            return Ok(None);
-        };
-        tracing::warn!(disk = %self.id, wrong, "the index is damaged");
-        self.under_way.pass.counts.bad_places += 1;
-        if !self.is_mending() {
-            return Ok(Some(wrong));
-        }
-        match self.engine().renew_index(rate).await {
-            Ok(()) => {}
-            Err(EngineError::Corrupt { what, .. }) => return Ok(Some(what)),
-            Err(error) => return Err(error),
-        }
-        if let Some(still) = self.engine().walk_index(rate).await? {
-            return Ok(Some(still));
-        }
-        self.under_way.pass.counts.mended += 1;
-        Ok(None)
-    }
-
-    /// Waits until everything found is repaired, or until there has been no progress for a long time.
-    async fn await_mended(&mut self) -> Result<(), EngineError> {
-        const LOOK: Duration = Duration::from_millis(250);
-        const TRY_AGAIN: Duration = Duration::from_secs(5);
-        let (mut last, mut progress, mut tried) =
-            (self.mending.left(), Instant::now(), Instant::now());
-        loop {
-            self.mending
-                .settle(self.disk, &mut self.under_way.pass.counts)?;
-            self.show();
-            let left = self.mending.left();
-            if left == 0 {
-                return Ok(());
-            }
-            if left < last {
-                (last, progress) = (left, Instant::now());
-            }
-            if left == self.mending.unrecoverable(self.disk).len() {
-                tracing::error!(disk = %self.id, left, "no other disk has a copy of some damaged chunks");
-                return Ok(());
-            }
-            if progress.elapsed() >= self.scrubber.pace.patience {
-                tracing::error!(disk = %self.id, left, "cannot repair damaged records yet; the next scrub tries again");
-                return Ok(());
-            }
-            if tried.elapsed() >= TRY_AGAIN {
-                self.mending
-                    .run(self.disk, &self.scrubber.coordinator)
-                    .await?;
-                tried = Instant::now();
-            }
-            tokio::time::sleep(LOOK).await;
-        }
-    }
-
-    /// Empties and removes the segments that contain unidentifiable bytes, so that no later start runs into them. Returns
-    /// how many such places stay because their segment also holds a damaged chunk that no other disk has.
-    async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
-        const PIECE_BYTES: u64 = 16 << 20;
-        /// Give up on emptying the segments after this many pieces without progress.
-        const IDLE_MAX: u32 = 3;
-        let counts = self.under_way.pass.counts;
-        if counts.found() > 0 {
-            // Make log replay start after the damage, whatever happens to the segments.
-            self.engine().checkpoint().await?;
-        }
-        let bad_segments = std::mem::take(&mut self.under_way.bad_segments);
-        let numbers: BTreeSet<u64> = bad_segments.iter().map(|(number, _)| *number).collect();
-        let numbers: Vec<u64> = numbers.into_iter().collect();
-        self.engine().leave_segments(&numbers).await?;
-        let mut idle = 0;
-        while self.engine().segments_left(&numbers) > 0 && idle < IDLE_MAX {
-            let report = self
-                .engine()
-                .compact_once(self.piece_bytes(PIECE_BYTES))
-                .await?;
-            // Repeating a segment's removals takes pieces that neither copy nor free anything.
-            let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
-            idle = if is_busy { 0 } else { idle + 1 };
-            self.show();
-            self.pace(report.bytes_copied).await;
-        }
-        let unrecoverable = self.mending.unrecoverable(self.disk);
-        let (mut pinned, mut stuck) = (0, BTreeSet::new());
-        for (number, places) in bad_segments {
-            if self.engine().segments_left(&[number]) == 0 {
-                self.under_way.pass.counts.mended += places;
-            } else if unrecoverable.iter().any(|chunk| chunk.segment() == number) {
-                pinned += places;
-            } else {
-                stuck.insert(number);
-            }
-        }
-        if !stuck.is_empty() {
-            let left = stuck.len();
-            self.under_way.pass.trouble =
-                Some(format!("{left} damaged segments could not be emptied yet"));
-        }
-        Ok(pinned)
     }
 }
 
