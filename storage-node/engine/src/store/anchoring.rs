@@ -46,8 +46,26 @@ impl Store {
         Ok(true)
     }
 
+    /// `false` while the anchor is in use: the writer asks before each commit, and must not wait for a new horizon's syncs.
     pub(crate) fn anchored(&self) -> bool {
-        let anchor = self.anchor.lock();
-        anchor.facts.synced >= *self.synced.lock()
+        let anchor = self.anchor.try_lock();
+        anchor.is_some_and(|anchor| anchor.facts.synced >= *self.synced.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::testing::create;
+    use ringfort_ring::hlc::Timestamp;
+
+    #[test]
+    fn the_writer_does_not_wait_for_a_busy_anchor() {
+        let engine = create(&SimulatedDisk::new(1));
+        let store = &engine.inner.store;
+        assert_eq!(store.write_anchor(Timestamp(1)), Ok(()));
+        assert!(store.anchored());
+        let _busy = store.anchor.lock();
+        assert!(!store.anchored());
     }
 }
