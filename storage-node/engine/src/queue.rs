@@ -20,6 +20,9 @@ const LARGE_CHUNK_BYTES: u64 = 256 << 10;
 const PASSING_BYTES_MAX: u64 = 1 << 20;
 /// An upload's next chunk is awaited for this long. At 1 Gbit/s, one takes 36 ms.
 const NEXT_CHUNK_WITHIN: Duration = Duration::from_millis(60);
+/// Rows wait for each other for at most one turn of a platter, and only while they take less than that to write.
+const NEXT_ROWS_WITHIN: Duration = Duration::from_millis(8);
+const WAITING_ROWS_BYTES_MAX: u64 = 1 << 20;
 
 /// A queued record. Its payload comes in two pieces (a row's state and body).
 #[derive(Debug)]
@@ -76,6 +79,9 @@ struct QueueState {
     has_moved: bool,
     passed_bytes: u64,
     next_chunk_by: Option<Instant>,
+    /// How many rows are queued once the last commit's clients have all returned.
+    rows_expected: usize,
+    rows_expected_by: Option<Instant>,
 }
 
 impl QueueState {
@@ -85,6 +91,16 @@ impl QueueState {
         let has_only_chunks = self.submitted.iter().all(QueuedRecord::is_large_chunk);
         let may_grow = has_only_chunks && self.copies.is_empty() && self.bytes < commit_bytes;
         (may_grow && now < until).then(|| until - now)
+    }
+
+    /// How much longer the next commit should wait for rows. Nothing else ever waits for them.
+    fn patience_for_rows(&self, now: Instant) -> Option<Duration> {
+        let until = self.rows_expected_by.filter(|until| now < *until)?;
+        let lacks_rows = self.submitted.len() < self.rows_expected
+            && self.bytes < WAITING_ROWS_BYTES_MAX
+            && self.copies.is_empty()
+            && self.submitted.iter().all(QueuedRecord::is_new_row);
+        lacks_rows.then(|| until - now)
     }
 
     fn submit(&mut self, item: QueuedRecord) {
@@ -138,7 +154,8 @@ impl WriteQueue {
         // Large chunks may be waiting for more of their kind.
         let is_first = waiting.submitted.iter().all(QueuedRecord::is_large_chunk);
         waiting.submit(item);
-        is_first.then(|| DeferredWakeup(Arc::clone(self)))
+        let is_last = waiting.submitted.len() == waiting.rows_expected;
+        (is_first || is_last).then(|| DeferredWakeup(Arc::clone(self)))
     }
 
     /// Queues all items at once, so that they take as few commits as possible.
@@ -221,6 +238,21 @@ impl WriteQueue {
     pub(crate) fn await_chunks(&self, commit_bytes: u64, due: Instant) {
         let mut waiting = self.waiting.lock();
         while let Some(left) = waiting.patience(commit_bytes, due, Instant::now()) {
+            self.wake.wait_for(&mut waiting, left);
+        }
+    }
+
+    /// Call it before a commit that `took` so long acknowledges `count` rows.
+    pub(crate) fn expect_rows(&self, count: usize, took: Duration) {
+        let mut waiting = self.waiting.lock();
+        waiting.rows_expected = waiting.submitted.len() + count;
+        waiting.rows_expected_by = Some(Instant::now() + took.min(NEXT_ROWS_WITHIN));
+    }
+
+    /// Waits for the expected rows. Otherwise busy clients would form two groups, each of which waits for the other's sync.
+    pub(crate) fn await_rows(&self) {
+        let mut waiting = self.waiting.lock();
+        while let Some(left) = waiting.patience_for_rows(Instant::now()) {
             self.wake.wait_for(&mut waiting, left);
         }
     }
@@ -327,6 +359,27 @@ mod tests {
             assert_eq!(queue.size(), (3, 15));
             while queue.pop_if(|_| true).is_some() {}
         }
+    }
+
+    #[test]
+    fn rows_wait_briefly_for_the_clients_of_the_last_commit() {
+        let (queue, now) = (Arc::new(WriteQueue::default()), Instant::now());
+        let push_wakes = || {
+            let (entry, ..) = crate::split(row(1, 1, true)).expect("it is short");
+            let item = QueuedRecord { entry, ..record() };
+            queue.push_deferred(item).is_some()
+        };
+        let waits = |at| queue.waiting.lock().patience_for_rows(at).is_some();
+        queue.expect_rows(1, Duration::MAX);
+        assert_eq!((push_wakes(), waits(now)), (true, false), "a lone client");
+        queue.expect_rows(2, Duration::MAX);
+        assert_eq!((push_wakes(), waits(now)), (false, true));
+        assert!(!waits(Instant::now() + NEXT_ROWS_WITHIN));
+        assert_eq!((push_wakes(), waits(now)), (true, false), "all are back");
+        queue.expect_rows(9, Duration::MAX);
+        assert!(waits(now));
+        queue.push(record());
+        assert!(!waits(now), "only rows wait");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The one writer of the log: group commit.
 //!
 //! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
-//! the index, then their submitters are notified. Only large uploads to a spinning disk wait for a timer. A commit stays within one
+//! the index, then their submitters are notified. Only writes to a spinning disk ever wait for a timer. A commit stays within one
 //! segment, and only one is in flight at a time, so a record that names position P as synced proves everything before P.
 
 mod link;
@@ -114,6 +114,7 @@ impl Writer {
                         self.queue
                             .await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
                     }
+                    self.queue.await_rows();
                     self.step();
                 }
                 Wakeup::Quiet => self.write_anchor(),
@@ -466,6 +467,10 @@ impl Writer {
         });
         drop(applying);
         self.checkpointer.note_appended(end - start);
+        if self.store.does_seek() {
+            let rows = applied.iter().filter(|(item, _)| item.is_new_row());
+            self.queue.expect_rows(rows.count(), began.elapsed());
+        }
         for (item, result) in applied {
             item.finish(result);
         }
