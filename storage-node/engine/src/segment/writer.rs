@@ -412,7 +412,8 @@ impl Writer {
         let end = commit.last().map_or(start, |last| {
             last.location.position.offset + last.location.record_len()
         });
-        let zeros = self.zeros.behind(start, end, self.room_end);
+        let seeks = self.store.does_seek();
+        let zeros = self.zeros.behind(start, end, self.room_end, seeks);
         // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
         let began = Instant::now();
         self.note_stream(&mut commit, began);
@@ -467,7 +468,7 @@ impl Writer {
         });
         drop(applying);
         self.checkpointer.note_appended(end - start);
-        if self.store.does_seek() {
+        if seeks {
             let rows = applied.iter().filter(|(item, _)| item.is_new_row());
             self.queue.expect_rows(rows.count(), began.elapsed());
         }

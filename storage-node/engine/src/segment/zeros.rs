@@ -5,9 +5,13 @@
 
 /// For larger commits, the journal costs less than writing every byte twice.
 const SMALL_BYTES: u64 = 32 << 10;
+/// The same on a spinning disk, where the journal costs two seeks.
+const SMALL_SEEKING_BYTES: u64 = 768 << 10;
 /// After this many small commits in a row, more are likely to follow.
 const SMALL_IN_A_ROW: u32 = 16;
-const AHEAD_BYTES: usize = 256 << 10;
+const AHEAD_BYTES_MIN: u64 = 256 << 10;
+/// The zeros suffice for at least so many commits of the same size.
+const AHEAD_COMMITS: u64 = 8;
 
 /// Tracks the commits of one segment.
 #[derive(Debug, Default)]
@@ -18,17 +22,17 @@ pub(super) struct Preallocation {
 
 impl Preallocation {
     /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
-    pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64) -> usize {
-        self.small_commits = match end - start {
-            ..=SMALL_BYTES => self.small_commits.saturating_add(1),
+    pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64, seeks: bool) -> usize {
+        self.small_commits = match (end - start, seeks) {
+            (..=SMALL_BYTES, false) | (..=SMALL_SEEKING_BYTES, true) => self.small_commits.saturating_add(1),
             _ => 0,
         };
-        let to = end + AHEAD_BYTES as u64;
+        let to = end + AHEAD_BYTES_MIN.max(AHEAD_COMMITS * (end - start));
         if self.small_commits < SMALL_IN_A_ROW || end <= self.written_to || to > room_end {
             return 0;
         }
         self.written_to = to;
-        AHEAD_BYTES
+        usize::try_from(to - end).unwrap_or(0)
     }
 }
 
@@ -37,19 +41,26 @@ mod tests {
     use super::*;
 
     /// The numbers of the commits that get zeros.
-    fn with_zeros(sizes: impl IntoIterator<Item = u64>, room_end: u64) -> Vec<usize> {
+    fn with_zeros(sizes: impl IntoIterator<Item = u64>, room_end: u64, seeks: bool) -> Vec<usize> {
         let (mut zeros, mut end) = (Preallocation::default(), 0);
         let commits = sizes.into_iter().enumerate().filter_map(|(number, size)| {
             end += size;
-            (zeros.behind(end - size, end, room_end) > 0).then_some(number)
+            (zeros.behind(end - size, end, room_end, seeks) > 0).then_some(number)
         });
         commits.collect()
     }
 
     #[test]
     fn only_a_run_of_small_commits_gets_zeros_and_only_within_the_segment() {
-        assert_eq!(with_zeros([4096; 150], u64::MAX), [15, 80, 145]);
-        assert_eq!(with_zeros([4096; 150], 150 * 4096), [15, 80]);
-        assert!(with_zeros([512, 1 << 20].repeat(50), u64::MAX).is_empty());
+        assert_eq!(with_zeros([4096; 150], u64::MAX, false), [15, 80, 145]);
+        assert_eq!(with_zeros([4096; 150], 150 * 4096, false), [15, 80]);
+        assert!(with_zeros([512, 1 << 20].repeat(50), u64::MAX, false).is_empty());
+    }
+
+    #[test]
+    fn a_spinning_disk_gets_zeros_after_larger_commits_too() {
+        assert_eq!(with_zeros([512 << 10; 40], u64::MAX, true), [15, 24, 33]);
+        assert!(with_zeros([512 << 10; 40], u64::MAX, false).is_empty());
+        assert!(with_zeros([1 << 20; 40], u64::MAX, true).is_empty());
     }
 }
