@@ -3,6 +3,7 @@
 use crate::Coordinator;
 use crate::coded::read::piece_id;
 use crate::destination::code_of;
+use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::slots::Held;
 use ringfort_types::id::ChunkId;
@@ -23,9 +24,13 @@ impl Coordinator {
                 found.insert(chunk.id);
             }
         }
-        for ((node, disk), pieces) in by_disk {
+        let mut calls = Vec::new();
+        for (&(node, disk), pieces) in &by_disk {
             let records = pieces.keys().copied().map(RecordName::Chunk).collect();
-            let reply = self.ask_node(node, LocateRequest { disk, records }).await;
+            calls.push(self.ask_node(node, LocateRequest { disk, records }));
+        }
+        let replies = join_all(calls).await;
+        for (pieces, reply) in by_disk.values().zip(replies) {
             let positions = reply.map(|it| it.positions).unwrap_or_default();
             for (at, chunk) in pieces.values().enumerate() {
                 if positions.get(at).is_none_or(|it| *it == 0) {
