@@ -24,7 +24,9 @@ impl Preallocation {
     /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
     pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64, seeks: bool) -> usize {
         self.small_commits = match (end - start, seeks) {
-            (..=SMALL_BYTES, false) | (..=SMALL_SEEKING_BYTES, true) => self.small_commits.saturating_add(1),
+            (..=SMALL_BYTES, false) | (..=SMALL_SEEKING_BYTES, true) => {
+                self.small_commits.saturating_add(1)
+            }
             _ => 0,
         };
         let to = end + AHEAD_BYTES_MIN.max(AHEAD_COMMITS * (end - start));

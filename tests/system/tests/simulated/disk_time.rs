@@ -109,11 +109,12 @@ fn indexes_vouch_for_chunks_unless_they_are_lost_or_beside_damage() {
 fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
     let mut settings = Settings::calm();
     settings.limits.rests_after = Some(Duration::from_secs(10));
+    settings.limits.garbage.tombstone_age = Duration::from_secs(3_600);
     on_cluster_with(3, settings, async |cluster| {
         let mut store = Store::new(&cluster).await;
         store.put("/plain/a", CHUNKED).await;
         let (node, platter) = first_machine(&cluster);
-        // Each pass would read its tombstone, until it drops that.
+        // Each pass reads its tombstone, which outlives the test.
         store.put("/plain/gone", 1).await;
         store.delete("/plain/gone").await;
         let resting = async || {
@@ -122,8 +123,9 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
             findings.filter(|it| it.code == "disk-resting").count()
         };
         let scrubs = || node.scrub_status()[0].last.as_ref().unwrap().number;
+        let mut rows_read = 0;
         for is_ordered in [false, true] {
-            // A disk that was woken first collects its garbage.
+            // A disk that was woken first does its routine work.
             for _ in 0..30 {
                 sleep(Duration::from_secs(2)).await;
                 if resting().await == 3 {
@@ -131,6 +133,8 @@ fn an_unused_disk_is_left_alone_until_a_client_or_an_operator_wakes_it() {
                 }
             }
             let garbage = node.garbage_totals().all;
+            assert!(garbage.rows_read > rows_read, "a disk in use is collected");
+            rows_read = garbage.rows_read;
             sleep(Duration::from_secs(20)).await;
             let before = (platter.operations(), scrubs());
             assert_eq!(resting().await, 3);
