@@ -102,9 +102,6 @@ pub(crate) async fn unsent(
         caller.require(Right::ManageReplication)?;
         caller.require(Right::Recover)?;
     }
-    if body.erased {
-        state.sites.check_peer_intact().await?;
-    }
     let page = state.replicator.unsent_page(&bucket, &body).await?;
     if body.discard && !page.changes.is_empty() {
         let count = page.changes.len().to_string();

@@ -4,11 +4,13 @@
 //! All versions that wait in a process share one check.
 
 use crate::job::{POLL_EVERY, Task};
+use crate::protocol::Purpose;
 use crate::record::{Pairing, UNPAIRED};
 use crate::{SiteError, Sites};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_kms::Fingerprint;
 use ringfort_replication::Gate;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -21,10 +23,12 @@ type Checked = Result<Arc<Pairing>, SiteError>;
 pub(crate) struct GateState {
     /// How many checks have begun.
     begun: AtomicU64,
-    /// Whether links have sent since this process last began a comparison. Only a lost comparison reveals a rollback.
+    /// Whether links have sent since this process last began a comparison. Only that reveals a follower's rollback.
     pub(crate) has_sent: AtomicBool,
     /// The last that has ended, by its number. It is locked during a check.
     last: tokio::sync::Mutex<Option<(u64, Checked)>>,
+    /// The last revision that this process has announced, with its pairing. It is locked during an announcement.
+    announced: tokio::sync::Mutex<Option<(Fingerprint, u64)>>,
 }
 
 impl Gate for Sites {
@@ -54,9 +58,51 @@ impl Gate for Sites {
         let known = |it: Pairing| (!it.is_rolled_back).then_some(it.peer_revision);
         async move { Ok(self.pairing().await?.map_or(Some(0), known)) }.boxed()
     }
+
+    fn announce(&self) -> BoxFuture<'_, Result<(), String>> {
+        async move { self.raise_revision().await.map_err(|it| it.to_string()) }.boxed()
+    }
+
+    fn check_peer(&self) -> BoxFuture<'_, Result<bool, String>> {
+        let checked = async move {
+            let pair = self.pair().await?;
+            let (_, other) = self.greet(&pair, &self.peer(&pair)?).await?;
+            let why = "the other site was recovered or rolled back, so these may be the last copies of what it has lost: see `ringfort doctor` there";
+            if other.is_rolled_back {
+                return Err(SiteError::invalid(why));
+            }
+            Ok::<_, SiteError>(other.is_leading)
+        };
+        async move { checked.await.map_err(|it| it.to_string()) }.boxed()
+    }
 }
 
 impl Sites {
+    /// Makes the follower store a revision that this site reaches only after the call. Callers that wait share one.
+    #[boxed]
+    async fn raise_revision(&self) -> Result<(), SiteError> {
+        let Some(seen) = self.pairing().await?.filter(|it| it.is_leading) else {
+            return Ok(());
+        };
+        let mut announced = self.shared.gate.announced.lock().await;
+        if announced.is_some_and(|it| it.0 == seen.fingerprint && it.1 > seen.revision) {
+            return Ok(());
+        }
+        let pair = self.pair().await?;
+        let (peer, fingerprint) = (self.peer(&pair)?, pair.pairing.fingerprint);
+        // Asks first, or a site that was rolled back would count up to the revision that it has lost.
+        let (own, _) = self.greet(&pair, &peer).await?;
+        let raise = |pairing: &mut Pairing| {
+            pairing.standing().check_leads()?;
+            pairing.revision = pairing.revision.max(own.revision + 1);
+            Ok(pairing.standing())
+        };
+        let raised = self.change(fingerprint, raise).await?;
+        peer.call(raised, Purpose::Greet).await?;
+        *announced = Some((fingerprint, own.revision + 1));
+        Ok(())
+    }
+
     /// Whether this site was rolled back, given a revision that the other has seen here. It remembers a rollback.
     ///
     /// # Errors
@@ -80,16 +126,14 @@ impl Sites {
             return checked.clone();
         }
         let number = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        // The disks may have been copied while this process was down.
-        let must_compare = !matches!(*last, Some((_, Ok(_))));
-        let checked = self.await_revocations(must_compare).await.map(Arc::new);
+        let checked = self.await_revocations().await.map(Arc::new);
         gate.has_sent.store(true, Ordering::SeqCst);
         *last = Some((number, checked.clone()));
         checked
     }
 
     #[boxed]
-    async fn await_revocations(&self, must_compare: bool) -> Result<Pairing, SiteError> {
+    async fn await_revocations(&self) -> Result<Pairing, SiteError> {
         let (mut found, rights_digest) =
             tokio::try_join!(self.pairing(), self.catalog.rights_digest())?;
         let rounds_before = found.as_ref().map_or(0, |it| it.sending.rounds);
@@ -100,7 +144,6 @@ impl Sites {
             }
             pairing.standing().check_leads()?;
             let sent = pairing.sending.sent;
-            let sent = sent.filter(|it| !must_compare || it.round > rounds_before);
             if sent.is_some_and(|it| it.rights_digest == rights_digest || it.round > rounds_before)
             {
                 return Ok(pairing);

@@ -32,7 +32,7 @@ pub(crate) struct Pairing {
     pub(crate) is_leading: bool,
     /// Each promotion raises it.
     pub(crate) term: u64,
-    /// How many offers it has made or accepted. It is raised before the peer can see that.
+    /// Counts the offers that it has made or accepted, and its announcements. It is raised before the peer can see that.
     pub(crate) revision: u64,
     /// The highest revision that the peer has shown.
     pub(crate) peer_revision: u64,

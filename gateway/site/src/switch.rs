@@ -115,25 +115,6 @@ impl Sites {
         }
     }
 
-    /// Checks that the other site was not rolled back, so that clients have erased whatever it has had and lacks.
-    ///
-    /// # Errors
-    /// `Invalid` if it was, or if this site is not paired; or if it cannot be asked.
-    #[boxed]
-    pub async fn check_peer_intact(&self) -> Result<(), SiteError> {
-        let pair = self.pair().await?;
-        if self
-            .greet(&pair, &self.peer(&pair)?)
-            .await?
-            .1
-            .is_rolled_back
-        {
-            let why = "the other site was recovered or rolled back, so these may be the last copies of what it has lost: see `ringfort doctor` there";
-            return Err(SiteError::invalid(why));
-        }
-        Ok(())
-    }
-
     async fn stop_leading(&self, seen: &Pairing) -> Result<(), SiteError> {
         let follow = |pairing: &mut Pairing| {
             if pairing.term == seen.term {

@@ -19,6 +19,12 @@ pub trait Gate: Send + Sync {
 
     /// The highest revision that the paired site has shown. `None`: this site was rolled back, and knows nothing for sure.
     fn peer_revision(&self) -> BoxFuture<'_, Result<Option<u64>, CatalogError>>;
+
+    /// Returns once that site would notice a rollback of this one to any time before the call.
+    fn announce(&self) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Fails if that site was rolled back. Returns whether it leads: only then does it announce what it sends.
+    fn check_peer(&self) -> BoxFuture<'_, Result<bool, String>>;
 }
 
 /// A bucket's copy at the paired site. Its key reaches every bucket there, so no rule may name another.

@@ -1,11 +1,14 @@
 //! A bucket together with one destination.
 
-use crate::link::line::promptly;
+use crate::link::line::{promptly, unavailable};
 use crate::link::remotes::Remote;
 use crate::protocol::capability::Capability;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use http::header::DATE;
+use parking_lot::Mutex;
 use ringfort_catalog::Bucket;
+use ringfort_ring::ballot::Ballot;
+use std::collections::BTreeSet;
 use ringfort_objects::Objects;
 use ringfort_objects::history::{Clocks, HistoryEntry, destination_id, incarnation, site_id};
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
@@ -44,6 +47,8 @@ pub(crate) struct Link {
     opened_ms: u64,
     /// The destination's lifecycle rules.
     lifecycle: OnceCell<Lifecycle>,
+    /// The versions whose loss here the paired site would notice.
+    announced: Mutex<BTreeSet<Ballot>>,
 }
 
 impl Replicator {
@@ -99,6 +104,7 @@ impl Replicator {
             site: site_id(&incarnation(&self.catalog, bucket)),
             opened_ms: self.now_ms(),
             lifecycle: OnceCell::new(),
+            announced: Mutex::default(),
         };
         if link.incarnation() == Some(&incarnation(&self.catalog, bucket)) {
             let why = "Destination bucket cannot be the same as the source bucket.";
@@ -267,6 +273,26 @@ impl Link {
             && layout.is_some_and(|it| it.level >= capability.level())
             && (capability != Capability::Mirror || self.is_pair())
             && header.is_some_and(|it| capability.is_in(it))
+    }
+
+    /// Call it after reading versions, and before sending one, or a rollback could make it look erased. It takes two round
+    /// trips for any number of them, and none if all were announced before.
+    #[boxed]
+    pub(crate) async fn announce(&self, versions: BTreeSet<Ballot>) -> Result<(), ReplicationError> {
+        let is_known = versions.is_subset(&self.announced.lock());
+        if !is_known && let Some(gate) = &self.gate {
+            promptly(async { gate.announce().await.map_err(|why| unavailable(&why)) }).await?;
+            self.announced.lock().extend(versions);
+        }
+        Ok(())
+    }
+
+    /// Call it after listing the paired site. Fails if that was rolled back, and returns whether any rollback would show.
+    pub(crate) async fn check_intact(&self) -> Result<bool, ReplicationError> {
+        let why = "only a bucket that follows the paired site has kept copies";
+        let gate = self.gate.as_ref().ok_or_else(|| ReplicationError::invalid(why))?;
+        let leads = gate.check_peer().await.map_err(ReplicationError::Invalid)?;
+        Ok(leads && self.can(Capability::Mirror))
     }
 
     /// Call it after reading a version, and before the request that makes it visible at the destination.

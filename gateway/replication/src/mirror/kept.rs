@@ -65,7 +65,9 @@ impl Replicator {
             .boxed()
         });
         let questions = questions.collect();
-        run_all(questions).await.into_iter().collect()
+        let answers = run_all(questions).await;
+        link.check_intact().await?;
+        answers.into_iter().collect()
     }
 }
 
@@ -90,6 +92,13 @@ impl KeyTask<'_> {
         }
         kept.reverse();
         Ok(kept)
+    }
+
+    /// Whether an intact leader cannot have lost a version: it has announced it, or has taken over in a planned switch since.
+    pub(crate) async fn is_surely_erased(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
+        let origin = self.version_state(version.position).await?.origin();
+        let sender = origin.and_then(|it| it.sites.last().copied());
+        Ok(sender == self.link.site_there() || self.link.bucket.handed_over_ms.is_some())
     }
 
     /// A marker does not record its arrival, but the leader remembers that a client has taken it back.

@@ -127,6 +127,7 @@ impl KeyTask<'_> {
         is_settled: &(dyn Fn(&ReplicationState) -> bool + Sync),
     ) -> Result<Option<Ballot>, ReplicationError> {
         let (link, key, position) = (self.link, self.key(), entry.position);
+        link.announce([position].into()).await?;
         if entry.object.is_none() {
             return match self.rule(position, None) {
                 Some(_) => link.call(key, Message::Marker(place), None).await.map(Some),

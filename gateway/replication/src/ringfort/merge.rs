@@ -126,6 +126,10 @@ impl KeyTask<'_> {
             if is_partial && rivals.start < exchange.there.versions.len() {
                 return Ok(false);
             }
+            if sent.is_empty() {
+                let rest = versions[index..].iter().map(|it| it.position).collect();
+                link.announce(rest).await?;
+            }
             if self
                 .send_among(&mut exchange, (index, version), held, rivals)
                 .await?

@@ -346,6 +346,8 @@ impl LinkRun<'_> {
                 .or_insert_with(|| KeyWork::new(key.clone(), reason))
                 .add_event(event, link);
         }
+        let versions = events.iter().map(|it| it.event.version).collect();
+        link.announce(versions).await?;
         let tasks = keys
             .into_values()
             .map(|it| self.settle(it, Origin::Events).boxed());
@@ -394,6 +396,8 @@ impl LinkRun<'_> {
         } else {
             (SyncReason::Check, self.behind(after).await?)
         };
+        let versions = keys.iter().flat_map(|it| &it.versions).map(|it| it.position).collect();
+        link.announce(versions).await?;
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);
             // A date in the future does not tell since when the key is missing.

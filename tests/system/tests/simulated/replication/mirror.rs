@@ -6,6 +6,8 @@ use ringfort_admin_api::failover::{
 };
 use ringfort_admin_api::rewrite::{PostRewrite, RewriteKind, StartRewrite};
 use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
+use ringfort_replication::Gate as _;
+use ringfort_types::id::ObjectKey;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level::Level;
 use ringfort_types::form::ExtensionTag;
@@ -14,6 +16,10 @@ const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
 
 async fn pair(leader: &Site, follower: &Site) {
+pair_with(leader, follower, false).await;
+}
+
+async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
     let request = InviteSite {
         existing: Some(ExistingItems::Keep),
     };
@@ -24,7 +30,8 @@ async fn pair(leader: &Site, follower: &Site) {
         options: SiteOptions {
             peer_url: "http://follower.test".to_owned(),
             own_url: "http://leader.test".to_owned(),
-            ..SiteOptions::default()
+version_deletes,
+..SiteOptions::default()
         },
     };
     leader.gateway().sites().add(&request).await.unwrap();
@@ -78,6 +85,7 @@ async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
                 after,
                 discard: erased,
                 erased,
+is_saved: false,
             },
         );
         let page = follower
@@ -460,35 +468,80 @@ fn a_copy_sends_no_expiry_that_was_kept_back() {
     });
 }
 
-/// No operator's command compares the sites in between.
+/// Rolls `lost` back to before a write, so many seconds after that has reached the follower.
+async fn lose_a_write((leader, follower): (&Site, &Site), lost: &Site, seconds: u64) {
+    leader.send("PUT /bucket/key", "old").await;
+    pass_seconds(12).await;
+    // So that no comparison is due for a while.
+    leader.gateway().sites().sync(false).await.unwrap();
+    let machines = || lost.cluster.machines.iter();
+    let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+    leader.send("PUT /bucket/key", "new").await;
+    while leader.header("key", STATUS).await != "COMPLETED" {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    pass_seconds(seconds).await;
+    leader.wire.cut();
+    follower.wire.cut();
+    for (machine, image) in machines().zip(images) {
+        machine.lock().restore(image).unwrap();
+    }
+    lost.restart_gateways().await;
+    pass_seconds(10).await;
+}
+
+/// Discards the kept copies, and returns why some stay.
+async fn discard_erased(follower: &Site, is_saved: bool) -> String {
+    let request = UnsentRequest { after: None, discard: true, erased: true, is_saved };
+    let page = follower.replicator().unsent_page("bucket", &request).await;
+    page.unwrap().changes.into_iter().filter_map(|it| it.error).collect()
+}
+
 #[test]
 fn a_short_rollback_of_the_leader_is_noticed() {
-    for was_stopped in [false, true] {
-        on_sites(false, async move |here, there| {
-            pair(&here, &there).await;
-            here.send("PUT /bucket/old", "x").await;
-            pass_seconds(12).await;
-            let machines = || here.cluster.machines.iter();
-            let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
-            if was_stopped {
-                here.restart_gateways().await;
-            }
-            here.send("PUT /bucket/new", "x").await;
-            while there.read("new").await != "x" {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            pass_seconds(if was_stopped { 0 } else { 7 }).await;
-            for (machine, image) in machines().zip(images) {
-                machine.lock().restore(image).unwrap();
-            }
-            here.restart_gateways().await;
-            pass_seconds(10).await;
-            assert!(
-                unsent(&there, true)
-                    .await
-                    .unwrap_err()
-                    .contains("rolled back")
-            );
-        });
-    }
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        lose_a_write((&here, &there), &here, 0).await;
+        here.wire.mend();
+        // A new write must not cover up the loss.
+        let refusal = here.gateway().sites().announce().await.unwrap_err();
+        assert!(refusal.contains("rolled back"), "{refusal}");
+        there.wire.mend();
+        let refusal = unsent(&there, true).await.unwrap_err();
+        assert!(refusal.contains("rolled back"), "{refusal}");
+
+        // Nor may lifecycle rules go by what the leader lacks.
+        let bucket = there.gateway().catalog().require_bucket("bucket").await.unwrap();
+        let keys = [ObjectKey::parse("key").unwrap()].into();
+        assert!(there.replicator().absent_at_leader(&bucket, keys).await.is_err());
+        pass_seconds(15).await;
+        assert_eq!([here.read("key").await, there.read("key").await], ["old", "new"]);
+    });
+}
+
+#[test]
+fn a_short_rollback_of_the_follower_is_noticed() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        lose_a_write((&here, &there), &there, 7).await;
+        here.wire.mend();
+        let refusal = here.gateway().sites().check_peer().await.unwrap_err();
+        assert!(refusal.contains("rolled back"), "{refusal}");
+    });
+}
+
+#[test]
+fn what_a_promoted_site_may_have_lost_is_discarded_only_once_it_is_saved() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        lose_a_write((&here, &there), &there, 0).await;
+        promote(&there).await;
+        here.wire.mend();
+        there.wire.mend();
+        pass_seconds(12).await;
+        assert!(discard_erased(&here, false).await.contains("--fetch"));
+        assert_eq!(here.read("key").await, "new");
+        assert_eq!(discard_erased(&here, true).await, "");
+        assert_eq!(here.read("key").await, "old");
+    });
 }

@@ -150,10 +150,19 @@ fn objects_wait_for_earlier_revocations() {
             eventually("the copy", async || there.read(name).await == "secret").await;
             assert!(!there.accepts_key(&key).await);
         }
-        assert_eq!(
-            there.ask("GET /bucket?policy", &[], "").await.code(),
-            "NoSuchBucketPolicy"
-        );
+        let policy = async || there.ask("GET /bucket?policy", &[], "").await.code();
+        assert_eq!(policy().await, "NoSuchBucketPolicy");
+        // On a sound line, an object would be faster than the next comparison.
+        for name in ["one", "two", "three"] {
+            here.send("PUT /bucket?policy", PUBLIC).await;
+            here.sync().await;
+            here.send("DELETE /bucket?policy", "").await;
+            here.send(&format!("PUT /bucket/{name}"), "secret").await;
+            while there.read(name).await != "secret" {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            assert_eq!(policy().await, "NoSuchBucketPolicy");
+        }
     });
 }
 
