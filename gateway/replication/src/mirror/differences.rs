@@ -23,7 +23,7 @@ pub(crate) enum Mismatch {
     KeptCopy,
     /// It lacks the current version.
     Missing,
-    /// A rewrite has encrypted a version only here.
+    /// A rewrite or the bucket's default has encrypted a version only here.
     Unencrypted,
     /// A version has a KMS key that its copy has not.
     KmsKey,
@@ -135,6 +135,9 @@ impl Link {
         }
         for names in names.chunks(ORIGINS_MAX) {
             let here = inspect(&self.objects, &self.bucket, "", names).await?;
+            if here.iter().flatten().all(|it| it.encryption.is_none()) {
+                continue;
+            }
             let there = self.inspect(names).await?;
             for ((name, here), there) in names.iter().zip(here).zip(there) {
                 let cause = match (

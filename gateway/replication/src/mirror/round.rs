@@ -61,8 +61,9 @@ impl Replicator {
             ))));
         }
         let Some(end) = end else { return Ok(None) };
-        let was_rewritten =
-            link.can(Capability::Mirror) && Rewrites(&self.catalog).has_any(bucket).await?;
+        // The bucket's default may have encrypted a replica on arrival.
+        let may_be_stronger = link.can(Capability::Mirror)
+            && (link.bucket.has_replicas || Rewrites(&self.catalog).has_any(bucket).await?);
         loop {
             let page = self
                 .check_page(surveyed, &link, round.after.as_deref())
@@ -73,7 +74,7 @@ impl Replicator {
                     return Ok(Some(delay));
                 }
             }
-            if was_rewritten
+            if may_be_stronger
                 && let Some(delay) = verdict(bucket, Some(link.less_encrypted(&page).await?))
             {
                 return Ok(Some(delay));

@@ -84,7 +84,7 @@ exemptions! {
     OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
     RulesRunApart: SwitchInvisible, Design, "lifecycle rules and tiers have got further at one site";
-    ReplicaEncrypted: SwitchInvisible, Design, "a follower has encrypted a copy more strongly, on arrival or by its own rewrite";
+    ReplicaEncrypted: SwitchInvisible, Design, "the site that takes over has encrypted a copy more strongly, on arrival or by its own rewrite";
     KeptCopyAtOldLevel: SwitchInvisible, Design, "below level 5, a switch takes an erased object that the follower wrote for an unsent one";
     AclAtOldLevel: SwitchInvisible, Design, "below level 5, an object's ACL does not reach the other site";
     RewriteAtOldLevel: SwitchInvisible, Design, "below level 5, a switch does not compare the encryption of copies";

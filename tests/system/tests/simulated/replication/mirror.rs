@@ -545,3 +545,21 @@ fn what_a_promoted_site_may_have_lost_is_discarded_only_once_it_is_saved() {
         assert_eq!(here.read("key").await, "old");
     });
 }
+
+#[test]
+fn a_plain_original_blocks_the_switch_back_from_its_encrypted_replica() {
+    const DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        here.send("PUT /bucket?encryption", DEFAULT).await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        expect_refusal(&there, &["rewrite encrypt bucket --wait"]).await;
+        let (action, bucket) = (RewriteKind::Encrypt, Some("bucket".to_owned()));
+        let body = StartRewrite { action, bucket };
+        here.cluster.admin(0).call(PostRewrite { body }).await.unwrap();
+        pass_seconds(15).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.history().await, there.history().await);
+    });
+}

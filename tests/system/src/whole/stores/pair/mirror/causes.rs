@@ -17,6 +17,8 @@ pub(super) struct Causes {
     pub(super) kept: BTreeSet<VersionName>,
     /// What a deposed site never sent, and still has. The next planned switch sends it.
     pub(super) unsent: BTreeSet<Question>,
+    /// Whether a refused switch has called for a rewrite.
+    pub(super) was_rewritten: bool,
     /// Whether the first site is below feature level 5.
     pub(super) is_at_old_level: bool,
 }
@@ -116,12 +118,14 @@ impl Causes {
         let [before, after] = answers
             .each_ref()
             .map(|it| (!it.is_empty(), it.contains("aws:kms")));
-        let has_rewrites = self.features.contains(&Feature::Rewrites);
         let is_replica = views[usize::from(after > before)].replicas.contains(name);
-        if (before != after && is_replica) || (after > before && has_rewrites) {
-            return Some(Exemption::ReplicaEncrypted);
+        let has_cause = self.was_rewritten
+            || self.features.contains(&Feature::Rewrites)
+            || (before != after && is_replica);
+        if after > before {
+            return has_cause.then_some(Exemption::ReplicaEncrypted);
         }
-        (has_rewrites && self.is_at_old_level).then_some(Exemption::RewriteAtOldLevel)
+        (has_cause && self.is_at_old_level).then_some(Exemption::RewriteAtOldLevel)
     }
 }
 

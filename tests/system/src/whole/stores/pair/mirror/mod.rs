@@ -233,6 +233,7 @@ impl<'a> Mirror<'a> {
                 self.note(&why);
                 // The remedy must not cover up a deletion that was owed.
                 self.check_erased().await?;
+                self.causes.was_rewritten |= why.contains("rewrite encrypt");
                 let held = follow_remedy((self.leader(), self.follower()), &why).await?;
                 for key in &held {
                     self.put(key).await?;
