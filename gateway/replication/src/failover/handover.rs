@@ -7,10 +7,12 @@ use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use super::run_all;
 use crate::link::record::{LinkName, to_position};
+use crate::ringfort::exact::DELETION_REFUSED;
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
+use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{Arrival, CheckedCopies};
 use ringfort_catalog::{Bucket, RoleState};
 use ringfort_s3::replication::ReplicationDestination;
@@ -107,7 +109,7 @@ impl Replicator {
         is_forced: bool,
     ) -> Result<Option<Delay>, ReplicationError> {
         let tasks = buckets.iter().zip(peers);
-        let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer).boxed());
+        let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer, is_forced).boxed());
         let tasks = tasks.collect();
         let outcomes = all_of(buckets, run_all(tasks).await)?;
         if let Some(delay) = outcomes.into_iter().flatten().next() {
@@ -118,7 +120,7 @@ impl Replicator {
             return Ok(Some(delay));
         }
         // The checks have taken a while.
-        let behind = self.drain_all(buckets, peers, CATCH_UP_MAX).await?;
+        let behind = self.drain_all(buckets, peers, CATCH_UP_MAX, is_forced).await?;
         Ok(behind.map(Delay::Waiting))
     }
 
@@ -153,19 +155,20 @@ impl Replicator {
         &self,
         bucket: &Arc<Bucket>,
         peer: &ReplicationDestination,
+        is_forced: bool,
     ) -> Result<Option<Delay>, ReplicationError> {
         self.check_successor(bucket, peer).await?;
         let position = to_position(self.objects.feeds().barrier(bucket).await?);
         let end = Instant::now() + CATCH_UP_MAX;
-        let mut link = self.survey_link(bucket, peer).await?;
+        let mut link = self.survey_to(bucket, peer, position, is_forced).await?;
         while !link.info.has_sent(position) && Instant::now() < end {
             sleep(POLL_EVERY).await;
-            link = self.survey_link(bucket, peer).await?;
+            link = self.survey_to(bucket, peer, position, is_forced).await?;
         }
         let is_checked = link.info.has_sent(position);
         if is_checked {
             self.check_link(&link).await?;
-            link = self.survey_link(bucket, peer).await?;
+            link = self.survey_to(bucket, peer, position, is_forced).await?;
         }
         let copies = CheckedCopies {
             position,
@@ -244,7 +247,7 @@ impl Replicator {
         });
         let fences = fences.collect();
         let fenced = all_of(buckets, run_all(fences).await)?;
-        if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX).await? {
+        if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, is_forced).await? {
             return Ok(Some(Delay::Blocked(format!(
                 "the last changes did not arrive in time, so writes go on here: {behind}"
             ))));
@@ -272,6 +275,7 @@ impl Replicator {
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
         patience: Duration,
+is_forced: bool,
     ) -> Result<Option<String>, ReplicationError> {
         let feeds = self.objects.feeds();
         let barriers = buckets.iter().map(|bucket| {
@@ -285,7 +289,7 @@ impl Replicator {
         let waits = waits.map(|((bucket, peer), position)| {
             async move {
                 loop {
-                    let info = self.survey_link(bucket, peer).await?.info;
+                    let info = self.survey_to(bucket, peer, position, is_forced).await?.info;
                     if info.has_sent(position) {
                         return Ok::<_, ReplicationError>(None);
                     }
@@ -358,6 +362,30 @@ impl Replicator {
         Ok(Some(Delay::Blocked(format!(
             "{name} is read-only here, and {peer} has not confirmed that it took over: {why}. It does so as soon as it reaches this site; `ringfort replication promote` at either site ends the wait"
         ))))
+    }
+
+    /// For a forced switch, no key counts as failing if nothing but refused deletions is left before `position`.
+    #[boxed]
+    async fn survey_to(
+        &self,
+        bucket: &Bucket,
+        peer: &ReplicationDestination,
+        position: FeedPosition,
+        is_forced: bool,
+    ) -> Result<SurveyedLink, ReplicationError> {
+        let mut link = self.survey_link(bucket, peer).await?;
+        if is_forced && link.info.next_unsent.is_none_or(|it| it >= position) {
+            let queue = self.retry_queue(&link.name);
+            queue.load().await?;
+            for (hash, _) in queue.after(None) {
+                let entry = queue.get(&hash).await?;
+                if entry.is_none_or(|it| !it.error.contains(DELETION_REFUSED)) {
+                    return Ok(link);
+                }
+            }
+            link.info.parked_keys = 0;
+        }
+        Ok(link)
     }
 
     async fn survey_link(

@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 /// How often labels are sent before the destination's revision is taken for unsettled.
 const REVISIONS_MAX: usize = 5;
+/// Marks the error of a key of which only refused deletions are left. Retry queues store it.
+pub(crate) const DELETION_REFUSED: &str = "if a lock or a snapshot holds version";
 
 impl KeyTask<'_> {
     /// `is_whole`: compare all versions, not only the newest.
@@ -72,6 +74,7 @@ impl KeyTask<'_> {
 
     pub(crate) async fn send_removals(&self) -> Result<(), ReplicationError> {
         let (link, key) = (self.link, self.key());
+        let mut outcome = Ok(());
         if link.replicates_deletes(key) {
             for (id, etag) in &self.work.removed {
                 let message = Message::Remove(id.clone(), etag.clone());
@@ -85,18 +88,20 @@ impl KeyTask<'_> {
                     // A follower accepts no release.
                     let remedy = match link.is_pair() {
                         true => {
-                            "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived"
+                            "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived; or switch with `--force`"
                         }
                         false => "end that",
                     };
                     *message = format!(
-                        "{message} (if a lock or a snapshot holds version {id} there, {remedy})"
+                        "{message} ({DELETION_REFUSED} {id} there, {remedy})"
                     );
+                    outcome = outcome.and(removed.map(drop));
+                } else {
+                    removed?;
                 }
-                removed?;
             }
         }
-        Ok(())
+        outcome
     }
 
     /// Returns its position at the destination, unless it is not to be sent.

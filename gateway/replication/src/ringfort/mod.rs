@@ -1,7 +1,7 @@
 //! Sends a key to another Ringfort.
 
 mod client;
-mod exact;
+pub(crate) mod exact;
 mod merge;
 mod pieces;
 mod placement;

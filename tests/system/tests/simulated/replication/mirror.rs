@@ -563,3 +563,36 @@ fn a_plain_original_blocks_the_switch_back_from_its_encrypted_replica() {
         assert_eq!(here.history().await, there.history().await);
     });
 }
+
+#[test]
+fn a_forced_switch_leaves_a_refused_deletion_behind_but_no_version() {
+    on_sites(false, async |here, there| {
+        let is_done = async |force| {
+            let handover = here.replicator().fail_over(&all(force)).await.unwrap();
+            handover.outcome == HandoverOutcome::Done
+        };
+        pair_with(&here, &there, true).await;
+        set_default_retention(&there, 1).await;
+        settle(&here).await;
+        let locked = here.send("PUT /bucket/key", "locked").await;
+        let marker = here.send("DELETE /bucket/key", "").await;
+        here.catch_up().await;
+        erase(&here, "key", &locked).await;
+        erase(&here, "key", &marker).await;
+        here.until(|it| it.parked_keys == 1).await;
+        assert!(!is_done(false).await);
+        assert_eq!(there.read("key").await, "locked");
+
+        here.wire.misbehave(|line| match line.contains("/bucket/new") {
+            true => Fate::Dropped,
+            false => Fate::Answered,
+        });
+        here.send("PUT /bucket/new", "x").await;
+        here.until(|it| it.parked_keys == 2).await;
+        assert!(!is_done(true).await);
+        here.wire.mend();
+        here.act(LinkAction::Retry).await;
+        switch(&here, true).await.unwrap();
+        assert_eq!([there.read("key").await, there.read("new").await], ["locked", "x"]);
+    });
+}
