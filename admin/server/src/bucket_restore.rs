@@ -15,7 +15,6 @@ use std::time::Duration;
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 /// How long the first page looks for a version that is older than its bucket.
 const SEARCH_BUDGET: Duration = Duration::from_secs(60);
-const LITTLE_SPACE: &str = "the copies are larger than the free space, and may not fit: add disks, or restore a smaller prefix";
 const TOO_EARLY: &str =
     "no version is that old, so the restore would hide every object: choose a later time";
 
@@ -29,7 +28,9 @@ pub(crate) async fn page(
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(name).await?;
         objects.check_rewind(&bucket, &request)?;
+        let mut free = None;
         if request.after.is_none() {
+            free = free_bytes(&state).await;
             match objects.reaches_back(&bucket, &request, SEARCH_BUDGET).await {
                 Ok(true) => {}
                 Ok(false) => return Err(ApiError::invalid(TOO_EARLY)),
@@ -46,15 +47,8 @@ pub(crate) async fn page(
             };
             caller.changed(&bucket.owner, "RestoreObjects", &what, &to);
         }
-        match objects.rewind_page(&bucket, &request, PAGE_BUDGET).await {
-            Ok(mut page) => {
-                if let Some(needed @ 1..) = page.total_bytes
-                    && free_bytes(&state).await.is_some_and(|it| it < needed)
-                {
-                    page.warning.get_or_insert_with(|| LITTLE_SPACE.to_owned());
-                }
-                return Ok(page);
-            }
+        match objects.rewind_page(&bucket, &request, PAGE_BUDGET, free).await {
+            Ok(page) => return Ok(page),
             Err(OperationError::BucketChanged) => {}
             Err(error) => return Err(ApiError::unavailable(error.describe())),
         }

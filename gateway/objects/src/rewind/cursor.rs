@@ -8,7 +8,7 @@ const SEPARATOR: char = '\u{1}';
 /// A walk over the keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pass {
-    /// Changes nothing, and stops the rewind if its copies exceed a quota.
+    /// Changes nothing, and stops the rewind if its copies exceed a quota or the free space.
     Check,
     /// Brings objects back. A preview has only this pass, for all keys.
     #[default]
@@ -25,6 +25,8 @@ pub(super) struct RewindCursor {
     pub(super) copies: (i64, i64),
     pub(super) has_failed: bool,
     pub(super) lacks_room: bool,
+    /// The free space when the rewind began, if it was known.
+    pub(super) free_bytes: Option<u64>,
 }
 
 #[cfg(test)]

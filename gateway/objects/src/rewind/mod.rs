@@ -40,15 +40,19 @@ impl Actor for Rewinder {
 
 const KEYS_AT_ONCE: usize = 16;
 const OVER_QUOTA: &str = "the copies exceed a quota, so the restore changes nothing: raise the quota, or restore a smaller prefix";
+const OVER_SPACE: &str = "the copies exceed the free space, so the restore changes nothing: add disks, or restore a smaller prefix";
+const UNKNOWN_SPACE: &str = "the free space is unknown, so the copies may not fit: see `ringfort status`";
 
 impl Objects {
     /// Rewinds the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
+    /// Only the first page needs `free_bytes`.
     #[boxed]
     pub async fn rewind_page(
         &self,
         bucket: &Bucket,
         request: &BucketRestoreRequest,
         budget: Duration,
+        free_bytes: Option<u64>,
     ) -> Result<BucketRestorePage, OperationError> {
         self.check_rewind(bucket, request)?;
         let (snapshot, reader) = (snapshot_of(bucket, request), format!("/{}", request.prefix));
@@ -57,10 +61,16 @@ impl Objects {
             self.catalog.pin_snapshot(bucket, it, &reader, true).await?;
         }
         let room = self.quotas().fresh_reservation(bucket).await;
-        let fits = |(objects, bytes): (i64, i64)| room.fits(UsageDelta { objects, bytes });
         let mut cursor =
             (request.after.as_deref()).map_or_else(RewindCursor::default, RewindCursor::decode);
-        if request.after.is_none() && !request.is_preview && !fits((i64::MAX, i64::MAX)) {
+        let free_bytes = cursor.free_bytes.or(free_bytes);
+        cursor.free_bytes = free_bytes;
+        let lack = |(objects, bytes): (i64, i64)| {
+            let is_over = free_bytes.is_some_and(|it| it < bytes.unsigned_abs());
+            let quota = (!room.fits(UsageDelta { objects, bytes })).then_some(OVER_QUOTA);
+            quota.or(is_over.then_some(OVER_SPACE))
+        };
+        if request.after.is_none() && !request.is_preview && lack((i64::MAX, i64::MAX)).is_some() {
             cursor.pass = Pass::Check;
         }
         let (mut page, is_first) = (BucketRestorePage::default(), cursor.after.is_none());
@@ -70,12 +80,12 @@ impl Objects {
             let pass = self.rewind_keys((bucket, request), &listed, budget, &mut cursor, &mut page);
             let copied = pass.await;
             let is_over = cursor.after.is_none();
+            if let Some(why) = lack(cursor.copies).filter(|_| cursor.pass == Pass::Check) {
+                let key = copied.unwrap_or_else(|| request.prefix.clone());
+                page.fail(key, why.to_owned(), false);
+                return Ok(page);
+            }
             match cursor.pass {
-                Pass::Check if !fits(cursor.copies) => {
-                    let key = copied.unwrap_or_else(|| request.prefix.clone());
-                    page.fail(key, OVER_QUOTA.to_owned(), false);
-                    return Ok(page);
-                }
                 _ if !is_over => {}
                 Pass::Check => cursor.pass = Pass::Copies,
                 Pass::Copies if !request.is_preview && !cursor.lacks_room => {
@@ -90,8 +100,9 @@ impl Objects {
             }
         }
         if request.is_preview {
+            let unknown = free_bytes.is_none().then_some(UNKNOWN_SPACE);
             page.total_bytes = u64::try_from(cursor.copies.1).ok();
-            page.warning = (!fits(cursor.copies)).then(|| OVER_QUOTA.to_owned());
+            page.warning = lack(cursor.copies).or(unknown).map(str::to_owned);
         } else if cursor.lacks_room {
             page.warning = Some("no key was deleted, because some copies lacked room".to_owned());
         } else if let Some(it) = pinned.filter(|_| !cursor.has_failed)

@@ -16,7 +16,7 @@ impl Store {
         loop {
             let page = self
                 .objects
-                .rewind_page(&self.bucket, &request, Duration::ZERO)
+                .rewind_page(&self.bucket, &request, Duration::ZERO, None)
                 .await
                 .unwrap();
             all.changes.extend(page.changes);
@@ -74,7 +74,7 @@ impl Store {
             request.is_preview = is_preview;
             let page = self
                 .objects
-                .rewind_page(&self.bucket, &request, Duration::ZERO);
+                .rewind_page(&self.bucket, &request, Duration::ZERO, None);
             let page = page.await.unwrap();
             pages.push((page.changes, page.failures));
         }
@@ -168,7 +168,7 @@ fn a_rewind_never_replaces_a_null_version() {
         };
         let page = store
             .objects
-            .rewind_page(&store.bucket, &request, Duration::ZERO);
+            .rewind_page(&store.bucket, &request, Duration::ZERO, None);
         let why = page.await.unwrap_err().describe();
         assert!(why.contains("while it is suspended"), "{why}");
         assert_eq!(store.history().versions().await.unwrap(), before);

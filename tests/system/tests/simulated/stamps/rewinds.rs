@@ -8,6 +8,10 @@ use ringfort_objects::history::{KeyRange, Moment};
 impl Store {
     /// Rewinds about one key to the snapshot `good`.
     async fn page(&self, after: Option<String>, is_preview: bool) -> BucketRestorePage {
+        self.page_within(after, is_preview, Some(u64::MAX)).await
+    }
+
+    async fn page_within(&self, after: Option<String>, is_preview: bool, free_bytes: Option<u64>) -> BucketRestorePage {
         let request = BucketRestoreRequest {
             snapshot: Some("good".to_owned()),
             is_preview,
@@ -16,9 +20,8 @@ impl Store {
         };
         let (objects, bucket) = (self.gateway.objects(), self.bucket().await);
         objects
-            .rewind_page(&bucket, &request, Duration::ZERO)
-            .await
-            .unwrap()
+            .rewind_page(&bucket, &request, Duration::ZERO, free_bytes)
+.await.unwrap()
     }
 
     /// The last page, with the failures of all.
@@ -101,6 +104,27 @@ fn a_restore_checks_its_room_first_and_deletes_last() {
         store.allow_objects(Some(5)).await;
         assert_eq!(store.finish(None, true).await.warning, None);
         assert_eq!(store.finish(None, false).await.failures, []);
+        assert_eq!(store.bodies().await, ["", "1", "null"]);
+    });
+}
+
+#[test]
+fn a_restore_that_exceeds_the_free_space_changes_nothing() {
+    on_store(async |store| {
+        store.suffer_a_purge().await;
+        let restore = async |is_preview, free_bytes| {
+            let mut page = store.page_within(None, is_preview, free_bytes).await;
+            while page.next.is_some() {
+                page = store.page_within(page.next, is_preview, None).await;
+            }
+            page
+        };
+        assert!(restore(true, None).await.warning.unwrap().contains("unknown"));
+        let warning = restore(true, Some(4)).await.warning.unwrap();
+        assert!(warning.contains("exceed the free space"), "{warning}");
+        assert_eq!(restore(false, Some(4)).await.failures[0].reason, warning);
+        assert_eq!(store.bodies().await, ["new", "", ""]);
+        restore(false, Some(5)).await;
         assert_eq!(store.bodies().await, ["", "1", "null"]);
     });
 }

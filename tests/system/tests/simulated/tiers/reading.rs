@@ -303,7 +303,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
         Box::pin(
             gateway
                 .objects()
-                .rewind_page(&bucket, &request, Duration::from_secs(60)),
+                .rewind_page(&bucket, &request, Duration::from_secs(60), None),
         )
         .await
         .unwrap();
