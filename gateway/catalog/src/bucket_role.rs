@@ -89,19 +89,20 @@ impl Bucket {
     /// Checks that neither an import nor its role forbids an operation that writes. The role leaves its settings alone.
     ///
     /// # Errors
-    /// `InvalidBucketState`; `SlowDown` during a planned switch, and for a minute after it.
+    /// `InvalidBucketState`; `SlowDown` during a planned switch, and from feature level 5 for a minute after it.
     pub fn check_write(&self, operation: Operation, now_ms: u64) -> Result<(), S3Error> {
         self.check_open()?;
+        let is_refused = operation.changes_versions() && !self.accepts_writes();
         let why = match operation {
             Operation::Replica(ReplicaOperation::Role) => return Ok(()),
             Operation::Replica(ReplicaOperation::List) if self.has_site_rule() => return Ok(()),
             Operation::Replica(_) if self.role.is_some() && !self.is_demoted() => PROMOTED,
-            _ if operation.changes_versions() && !self.accepts_writes() => READ_ONLY,
+            _ if is_refused && self.is_switching(now_ms) => {
+                return Err(S3Error::with_message(ErrorCode::SlowDown, SWITCHING));
+            }
+            _ if is_refused => READ_ONLY,
             _ => return Ok(()),
         };
-        if why == READ_ONLY && self.is_switching(now_ms) {
-            return Err(S3Error::with_message(ErrorCode::SlowDown, SWITCHING));
-        }
         Err(S3Error::with_message(ErrorCode::InvalidBucketState, why))
     }
 }
@@ -117,12 +118,9 @@ impl BucketRecord {
         Ok(stored.filter(|it| Some(*it) == since_ms))
     }
 
-    pub(super) fn with_role(mut self, role: Option<&BucketRole>) -> Self {
-        let was_fenced = matches!(self.role(), Ok(Some(it)) if it.state == RoleState::HandingOver);
-        let handed_over = role.filter(|it| was_fenced && it.state == RoleState::Secondary);
-        self.extensions
-            .set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
-        self.extensions.set(ROLE, role);
+    pub(super) fn without_role(mut self) -> Self {
+        self.extensions.set(HANDED_OVER, None);
+        self.extensions.set(ROLE, None);
         self
     }
 }
@@ -141,10 +139,11 @@ impl Catalog {
         self.change_rules(bucket, &|record| {
             let current = to_bucket(&bucket.name, record)?;
             let role = decide(&current);
-            let mut next = raising(record).with_role(role.as_ref());
-            if self.level() < Some(Level(5)) {
-                next.extensions.set(HANDED_OVER, None);
-            }
+            let mut next = raising(record);
+            next.extensions.set(ROLE, role.as_ref());
+            let has_grace = self.level() >= Some(Level(5)) && current.role_state() == Some(RoleState::HandingOver);
+            let handed_over = role.as_ref().filter(|it| has_grace && it.state == RoleState::Secondary);
+            next.extensions.set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
             if current.accepts_writes() && current.has_site_rule() {
                 next.extensions.set(LEADER_LOCK, current.lock.as_ref());
             }

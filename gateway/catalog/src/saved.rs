@@ -61,7 +61,7 @@ impl BackupEntry {
             let mut record = record
                 .with_import(None)
                 .without_clone()
-                .with_role(None)
+                .without_role()
                 .with_new_feed();
             // Its snapshots would be empty, and their generations mean nothing under a new id.
             for tag in [ExtensionTag::BUCKET_SNAPSHOTS, ExtensionTag::SNAPSHOT_NOTES] {
