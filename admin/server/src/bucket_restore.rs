@@ -47,7 +47,10 @@ pub(crate) async fn page(
             };
             caller.changed(&bucket.owner, "RestoreObjects", &what, &to);
         }
-        match objects.rewind_page(&bucket, &request, PAGE_BUDGET, free).await {
+        match objects
+            .rewind_page(&bucket, &request, PAGE_BUDGET, free)
+            .await
+        {
             Ok(page) => return Ok(page),
             Err(OperationError::BucketChanged) => {}
             Err(error) => return Err(ApiError::unavailable(error.describe())),

@@ -141,9 +141,13 @@ impl Catalog {
             let role = decide(&current);
             let mut next = raising(record);
             next.extensions.set(ROLE, role.as_ref());
-            let has_grace = self.level() >= Some(Level(5)) && current.role_state() == Some(RoleState::HandingOver);
-            let handed_over = role.as_ref().filter(|it| has_grace && it.state == RoleState::Secondary);
-            next.extensions.set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
+            let has_grace = self.level() >= Some(Level(5))
+                && current.role_state() == Some(RoleState::HandingOver);
+            let handed_over = role
+                .as_ref()
+                .filter(|it| has_grace && it.state == RoleState::Secondary);
+            next.extensions
+                .set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
             if current.accepts_writes() && current.has_site_rule() {
                 next.extensions.set(LEADER_LOCK, current.lock.as_ref());
             }

@@ -6,7 +6,6 @@ use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
-use super::snapshots::KEEPS_BUCKET;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
@@ -159,7 +158,7 @@ impl Catalog {
                 return Err(CatalogError::InvalidState(bucket.why_closed()));
             }
             if record.has_snapshots() {
-                return Err(CatalogError::InvalidState(KEEPS_BUCKET));
+                return Err(CatalogError::InvalidState(record.why_kept()));
             }
             match self.holds_objects(record).await {
                 Ok(true) => return Err(CatalogError::BucketNotEmpty),

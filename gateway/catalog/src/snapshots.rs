@@ -25,7 +25,10 @@ ringfort_pins::pin!("catalog-snapshots", extensions: [SNAPSHOTS, NOTES]);
 
 const KEEPS_VERSIONING: &str = "The bucket has snapshots, so its versioning must stay enabled. \
     `ringfort snapshot list` shows them.";
-pub(super) const KEEPS_BUCKET: &str =
+const SITE_KEEPS_BUCKET: &str = "The bucket has `site-` snapshots from the time when this site followed another. They keep the bucket, \
+    and delay the expiry of older versions, until the site's schedule drops them. \
+    Only an operator can delete them sooner: `ringfort snapshot list` shows them.";
+const KEEPS_BUCKET: &str =
     "The bucket has snapshots. Delete them first: `ringfort snapshot list` shows them.";
 
 impl Bucket {
@@ -110,6 +113,14 @@ impl BucketRecord {
     /// Snapshots that cannot be read count.
     pub(super) fn has_snapshots(&self) -> bool {
         !self.snapshots().is_ok_and(|it| it.list.is_empty())
+    }
+
+    /// Why a bucket with snapshots cannot be deleted.
+    pub(super) fn why_kept(&self) -> &'static str {
+        match self.snapshots() {
+            Ok(it) if !it.notes.of_site.is_empty() => SITE_KEEPS_BUCKET,
+            _ => KEEPS_BUCKET,
+        }
     }
 
     /// Refuses a record that would let a null version overwrite one that a snapshot shows.

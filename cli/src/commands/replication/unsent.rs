@@ -115,7 +115,7 @@ async fn list(args: &UnsentArgs, name: &str, discard: bool) -> Result<Vec<Entry>
                 after,
                 discard,
                 erased: args.erased,
-is_saved: args.erased && args.fetch.is_some(),
+                is_saved: args.erased && args.fetch.is_some(),
             },
         );
         let page = args

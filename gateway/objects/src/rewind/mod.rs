@@ -41,7 +41,8 @@ impl Actor for Rewinder {
 const KEYS_AT_ONCE: usize = 16;
 const OVER_QUOTA: &str = "the copies exceed a quota, so the restore changes nothing: raise the quota, or restore a smaller prefix";
 const OVER_SPACE: &str = "the copies exceed the free space, so the restore changes nothing: add disks, or restore a smaller prefix";
-const UNKNOWN_SPACE: &str = "the free space is unknown, so the copies may not fit: see `ringfort status`";
+const UNKNOWN_SPACE: &str =
+    "the free space is unknown, so the copies may not fit: see `ringfort status`";
 
 impl Objects {
     /// Rewinds the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.

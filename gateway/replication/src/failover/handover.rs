@@ -120,7 +120,9 @@ impl Replicator {
             return Ok(Some(delay));
         }
         // The checks have taken a while.
-        let behind = self.drain_all(buckets, peers, CATCH_UP_MAX, is_forced).await?;
+        let behind = self
+            .drain_all(buckets, peers, CATCH_UP_MAX, is_forced)
+            .await?;
         Ok(behind.map(Delay::Waiting))
     }
 
@@ -275,7 +277,7 @@ impl Replicator {
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
         patience: Duration,
-is_forced: bool,
+        is_forced: bool,
     ) -> Result<Option<String>, ReplicationError> {
         let feeds = self.objects.feeds();
         let barriers = buckets.iter().map(|bucket| {
@@ -289,7 +291,10 @@ is_forced: bool,
         let waits = waits.map(|((bucket, peer), position)| {
             async move {
                 loop {
-                    let info = self.survey_to(bucket, peer, position, is_forced).await?.info;
+                    let info = self
+                        .survey_to(bucket, peer, position, is_forced)
+                        .await?
+                        .info;
                     if info.has_sent(position) {
                         return Ok::<_, ReplicationError>(None);
                     }

@@ -35,7 +35,8 @@ use tokio::time::Instant;
 
 const PIECE_BYTES: u64 = 4 << 20;
 const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
-const MAY_BE_LOST: &str = "The leader may have lost this version in a rollback. Add `--fetch FOLDER` to save it first.";
+const MAY_BE_LOST: &str =
+    "The leader may have lost this version in a rollback. Add `--fetch FOLDER` to save it first.";
 const COVERS_KEPT: &str =
     "An older change to this key cannot be discarded, and would become current without this one.";
 
@@ -196,7 +197,8 @@ impl Link {
             for (version, kind) in selected {
                 let mut error = None;
                 if request.discard && kind != UnsentKind::Labels {
-                    let may_go = !needs_proof || (is_intact && task.is_surely_erased(version).await?);
+                    let may_go =
+                        !needs_proof || (is_intact && task.is_surely_erased(version).await?);
                     error = match keeps_older {
                         _ if !may_go => Some(MAY_BE_LOST.to_owned()),
                         true => Some(COVERS_KEPT.to_owned()),

@@ -7,11 +7,10 @@ use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use http::header::DATE;
 use parking_lot::Mutex;
 use ringfort_catalog::Bucket;
-use ringfort_ring::ballot::Ballot;
-use std::collections::BTreeSet;
 use ringfort_objects::Objects;
 use ringfort_objects::history::{Clocks, HistoryEntry, destination_id, incarnation, site_id};
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject};
 use ringfort_s3::replication::{
     CAPABILITIES_HEADER, INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
@@ -21,6 +20,7 @@ use ringfort_s3::xml::lifecycle::read_lifecycle;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::merge::SiteId;
 use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -278,7 +278,10 @@ impl Link {
     /// Call it after reading versions, and before sending one, or a rollback could make it look erased. It takes two round
     /// trips for any number of them, and none if all were announced before.
     #[boxed]
-    pub(crate) async fn announce(&self, versions: BTreeSet<Ballot>) -> Result<(), ReplicationError> {
+    pub(crate) async fn announce(
+        &self,
+        versions: BTreeSet<Ballot>,
+    ) -> Result<(), ReplicationError> {
         let is_known = versions.is_subset(&self.announced.lock());
         if !is_known && let Some(gate) = &self.gate {
             promptly(async { gate.announce().await.map_err(|why| unavailable(&why)) }).await?;
@@ -290,7 +293,10 @@ impl Link {
     /// Call it after listing the paired site. Fails if that was rolled back, and returns whether any rollback would show.
     pub(crate) async fn check_intact(&self) -> Result<bool, ReplicationError> {
         let why = "only a bucket that follows the paired site has kept copies";
-        let gate = self.gate.as_ref().ok_or_else(|| ReplicationError::invalid(why))?;
+        let gate = self
+            .gate
+            .as_ref()
+            .ok_or_else(|| ReplicationError::invalid(why))?;
         let leads = gate.check_peer().await.map_err(ReplicationError::Invalid)?;
         Ok(leads && self.can(Capability::Mirror))
     }

@@ -95,7 +95,10 @@ impl KeyTask<'_> {
     }
 
     /// Whether an intact leader cannot have lost a version: it has announced it, or has taken over in a planned switch since.
-    pub(crate) async fn is_surely_erased(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
+    pub(crate) async fn is_surely_erased(
+        &self,
+        version: &HistoryEntry,
+    ) -> Result<bool, ReplicationError> {
         let origin = self.version_state(version.position).await?.origin();
         let sender = origin.and_then(|it| it.sites.last().copied());
         Ok(sender == self.link.site_there() || self.link.bucket.handed_over_ms.is_some())

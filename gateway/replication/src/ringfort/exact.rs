@@ -92,9 +92,7 @@ impl KeyTask<'_> {
                         }
                         false => "end that",
                     };
-                    *message = format!(
-                        "{message} ({DELETION_REFUSED} {id} there, {remedy})"
-                    );
+                    *message = format!("{message} ({DELETION_REFUSED} {id} there, {remedy})");
                     outcome = outcome.and(removed.map(drop));
                 } else {
                     removed?;

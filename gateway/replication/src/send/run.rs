@@ -396,7 +396,11 @@ impl LinkRun<'_> {
         } else {
             (SyncReason::Check, self.behind(after).await?)
         };
-        let versions = keys.iter().flat_map(|it| &it.versions).map(|it| it.position).collect();
+        let versions = keys
+            .iter()
+            .flat_map(|it| &it.versions)
+            .map(|it| it.position)
+            .collect();
         link.announce(versions).await?;
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);

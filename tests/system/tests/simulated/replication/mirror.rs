@@ -7,16 +7,16 @@ use ringfort_admin_api::failover::{
 use ringfort_admin_api::rewrite::{PostRewrite, RewriteKind, StartRewrite};
 use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
 use ringfort_replication::Gate as _;
-use ringfort_types::id::ObjectKey;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level::Level;
 use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::ObjectKey;
 
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
 
 async fn pair(leader: &Site, follower: &Site) {
-pair_with(leader, follower, false).await;
+    pair_with(leader, follower, false).await;
 }
 
 async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
@@ -30,8 +30,8 @@ async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
         options: SiteOptions {
             peer_url: "http://follower.test".to_owned(),
             own_url: "http://leader.test".to_owned(),
-version_deletes,
-..SiteOptions::default()
+            version_deletes,
+            ..SiteOptions::default()
         },
     };
     leader.gateway().sites().add(&request).await.unwrap();
@@ -85,7 +85,7 @@ async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
                 after,
                 discard: erased,
                 erased,
-is_saved: false,
+                is_saved: false,
             },
         );
         let page = follower
@@ -492,9 +492,18 @@ async fn lose_a_write((leader, follower): (&Site, &Site), lost: &Site, seconds: 
 
 /// Discards the kept copies, and returns why some stay.
 async fn discard_erased(follower: &Site, is_saved: bool) -> String {
-    let request = UnsentRequest { after: None, discard: true, erased: true, is_saved };
+    let request = UnsentRequest {
+        after: None,
+        discard: true,
+        erased: true,
+        is_saved,
+    };
     let page = follower.replicator().unsent_page("bucket", &request).await;
-    page.unwrap().changes.into_iter().filter_map(|it| it.error).collect()
+    page.unwrap()
+        .changes
+        .into_iter()
+        .filter_map(|it| it.error)
+        .collect()
 }
 
 #[test]
@@ -511,11 +520,25 @@ fn a_short_rollback_of_the_leader_is_noticed() {
         assert!(refusal.contains("rolled back"), "{refusal}");
 
         // Nor may lifecycle rules go by what the leader lacks.
-        let bucket = there.gateway().catalog().require_bucket("bucket").await.unwrap();
+        let bucket = there
+            .gateway()
+            .catalog()
+            .require_bucket("bucket")
+            .await
+            .unwrap();
         let keys = [ObjectKey::parse("key").unwrap()].into();
-        assert!(there.replicator().absent_at_leader(&bucket, keys).await.is_err());
+        assert!(
+            there
+                .replicator()
+                .absent_at_leader(&bucket, keys)
+                .await
+                .is_err()
+        );
         pass_seconds(15).await;
-        assert_eq!([here.read("key").await, there.read("key").await], ["old", "new"]);
+        assert_eq!(
+            [here.read("key").await, there.read("key").await],
+            ["old", "new"]
+        );
     });
 }
 
@@ -557,7 +580,11 @@ fn a_plain_original_blocks_the_switch_back_from_its_encrypted_replica() {
         expect_refusal(&there, &["rewrite encrypt bucket --wait"]).await;
         let (action, bucket) = (RewriteKind::Encrypt, Some("bucket".to_owned()));
         let body = StartRewrite { action, bucket };
-        here.cluster.admin(0).call(PostRewrite { body }).await.unwrap();
+        here.cluster
+            .admin(0)
+            .call(PostRewrite { body })
+            .await
+            .unwrap();
         pass_seconds(15).await;
         switch(&there, false).await.unwrap();
         assert_eq!(here.history().await, there.history().await);
@@ -583,17 +610,21 @@ fn a_forced_switch_leaves_a_refused_deletion_behind_but_no_version() {
         assert!(!is_done(false).await);
         assert_eq!(there.read("key").await, "locked");
 
-        here.wire.misbehave(|line| match line.contains("/bucket/new") {
-            true => Fate::Dropped,
-            false => Fate::Answered,
-        });
+        here.wire
+            .misbehave(|line| match line.contains("/bucket/new") {
+                true => Fate::Dropped,
+                false => Fate::Answered,
+            });
         here.send("PUT /bucket/new", "x").await;
         here.until(|it| it.parked_keys == 2).await;
         assert!(!is_done(true).await);
         here.wire.mend();
         here.act(LinkAction::Retry).await;
         switch(&here, true).await.unwrap();
-        assert_eq!([there.read("key").await, there.read("new").await], ["locked", "x"]);
+        assert_eq!(
+            [there.read("key").await, there.read("new").await],
+            ["locked", "x"]
+        );
     });
 }
 
@@ -604,7 +635,10 @@ fn only_level_5_has_a_grace_period_after_a_switch() {
         pair(&here, &there).await;
         for (old, status) in [(&here, 409), (&there, 503)] {
             switch(old, false).await.unwrap();
-            assert_eq!(old.ask("PUT /bucket/key", &[], "x").await.status().as_u16(), status);
+            assert_eq!(
+                old.ask("PUT /bucket/key", &[], "x").await.status().as_u16(),
+                status
+            );
         }
     });
 }

@@ -345,6 +345,12 @@ fn after_a_switch_the_sites_snapshots_refuse_no_delete_and_then_go() {
         );
         assert_eq!(count_after(20).await, 2);
         let bucket = store.bucket().await;
+        let refusal = catalog
+            .delete_bucket(&bucket)
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(refusal.contains("`site-` snapshots"), "{refusal}");
         assert_eq!(store.shown(&bucket.snapshots.list[1]).await, "k=1 old=null");
         assert_eq!(
             (count_after(25).await, store.stored().await.as_str()),

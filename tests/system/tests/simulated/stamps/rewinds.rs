@@ -11,7 +11,12 @@ impl Store {
         self.page_within(after, is_preview, Some(u64::MAX)).await
     }
 
-    async fn page_within(&self, after: Option<String>, is_preview: bool, free_bytes: Option<u64>) -> BucketRestorePage {
+    async fn page_within(
+        &self,
+        after: Option<String>,
+        is_preview: bool,
+        free_bytes: Option<u64>,
+    ) -> BucketRestorePage {
         let request = BucketRestoreRequest {
             snapshot: Some("good".to_owned()),
             is_preview,
@@ -21,7 +26,8 @@ impl Store {
         let (objects, bucket) = (self.gateway.objects(), self.bucket().await);
         objects
             .rewind_page(&bucket, &request, Duration::ZERO, free_bytes)
-.await.unwrap()
+            .await
+            .unwrap()
     }
 
     /// The last page, with the failures of all.
@@ -119,7 +125,13 @@ fn a_restore_that_exceeds_the_free_space_changes_nothing() {
             }
             page
         };
-        assert!(restore(true, None).await.warning.unwrap().contains("unknown"));
+        assert!(
+            restore(true, None)
+                .await
+                .warning
+                .unwrap()
+                .contains("unknown")
+        );
         let warning = restore(true, Some(4)).await.warning.unwrap();
         assert!(warning.contains("exceed the free space"), "{warning}");
         assert_eq!(restore(false, Some(4)).await.failures[0].reason, warning);

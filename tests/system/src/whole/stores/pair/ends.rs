@@ -81,8 +81,8 @@ impl End {
                 UnsentRequest {
                     after,
                     discard,
-erased,
-is_saved: erased,
+                    erased,
+                    is_saved: erased,
                 },
             );
             let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
