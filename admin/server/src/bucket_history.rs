@@ -3,7 +3,7 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::policy::allows_request;
-use crate::{AdminState, bucket_lookup, snapshots};
+use crate::{AdminState, snapshots};
 use ringfort_admin_api::policy::ExplainRequest;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::snapshot::{
@@ -23,7 +23,7 @@ pub(crate) async fn diff(
 ) -> Result<DiffPage, ApiError> {
     let range = key_range(query.prefix.as_deref(), query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = bucket_lookup::find(&state, &name).await?;
+        let bucket = state.catalog.require_bucket(&name).await?;
         check_listing(&state, &caller, &bucket, range)?;
         let moments = moments(&bucket, &query)?;
         if let Some(page) = settled(state.objects().diff_page(&bucket, moments, range).await)? {
@@ -40,7 +40,7 @@ pub(crate) async fn past(
 ) -> Result<PastPage, ApiError> {
     let range = key_range(query.prefix.as_deref(), query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = bucket_lookup::find(&state, &name).await?;
+        let bucket = state.catalog.require_bucket(&name).await?;
         check_listing(&state, &caller, &bucket, range)?;
         check_versioned(&bucket)?;
         let page = state.objects().past_page(&bucket, query.at_ms, range).await;
@@ -58,7 +58,7 @@ pub(crate) async fn space(
 ) -> Result<SpacePage, ApiError> {
     let range = key_range(None, query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = bucket_lookup::find(&state, &name).await?;
+        let bucket = state.catalog.require_bucket(&name).await?;
         check_listing(&state, &caller, &bucket, range)?;
         if let Some(page) = settled(state.objects().space_page(&bucket, range.after).await)? {
             return Ok(page);

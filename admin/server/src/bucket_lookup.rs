@@ -2,15 +2,9 @@
 
 use crate::AdminState;
 use crate::error::ApiError;
-use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_catalog::Bucket;
 use ringfort_s3::names::BucketName;
 use std::sync::Arc;
-
-pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {
-    Ok(lookup(state, name)
-        .await?
-        .ok_or(CatalogError::NoSuchBucket)?)
-}
 
 pub(crate) async fn lookup(
     state: &AdminState,

@@ -1,12 +1,10 @@
 //! The operator's view of the buckets of all accounts.
 
-use crate::bucket_lookup::find;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
 use crate::{AdminState, bucket_traits};
-use axum::http::StatusCode;
 use ringfort_admin_api::message::{
     BucketInfo, BucketList, DeleteBucket, Deleted, GetBucket, GetBuckets, PostBucket,
 };
@@ -39,9 +37,7 @@ pub(crate) async fn create(
 ) -> Result<BucketInfo, ApiError> {
     let owner = request.owner.as_deref().unwrap_or(DEFAULT_ACCOUNT);
     caller.require_for(Right::ManageAccounts, owner)?;
-    let name = BucketName::parse(&request.name).map_err(|_| {
-        ApiError::invalid("that is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens")
-    })?;
+    let name = parse_name(&request.name)?;
     if owner != DEFAULT_ACCOUNT && !state.catalog.has_account(owner).await? {
         return Err(ApiError::invalid(
             "there is no such account: create its first key with `ringfort key create --account`",
@@ -53,8 +49,7 @@ pub(crate) async fn create(
         .create_sharded_bucket(&name, owner, request.shards, &sharing);
     match created.await? {
         CreateOutcome::New(bucket) => Ok(to_info(&state, &caller, &bucket, None)),
-        CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(
-            StatusCode::CONFLICT,
+        CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::conflict(
             "BucketAlreadyExists",
             "the bucket exists, and its shards cannot change: choose another name",
         )),
@@ -66,7 +61,7 @@ pub(crate) async fn info(
     caller: Caller,
     GetBucket { name }: GetBucket,
 ) -> Result<BucketInfo, ApiError> {
-    let bucket = find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
     Ok(to_info(
         &state,
@@ -81,7 +76,7 @@ pub(crate) async fn delete(
     caller: Caller,
     DeleteBucket { name }: DeleteBucket,
 ) -> Result<Deleted, ApiError> {
-    let bucket = find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     caller.require_for(Right::ManageAccounts, &bucket.owner)?;
     state.catalog.delete_bucket(&bucket).await?;
     caller.changed(&bucket.owner, "DeleteBucket", &name, "");
@@ -106,4 +101,10 @@ fn to_info(
         rate_limit: rate_limits::to_info(bucket.rate_limit),
         traits: bucket_traits::visible(state, caller, bucket),
     }
+}
+
+pub(crate) fn parse_name(name: &str) -> Result<BucketName, ApiError> {
+    let why =
+        "that is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens";
+    BucketName::parse(name).map_err(|_| ApiError::invalid(why))
 }

@@ -218,21 +218,16 @@ impl Caller {
 
     pub(crate) fn arn(&self) -> Option<String> {
         let key = self.key.as_deref()?;
-        Some(
-            match key
-                .session
-                .as_ref()
-                .and_then(|session| session.role.as_ref())
-            {
-                Some(role) => format!(
-                    "arn:aws:sts::{}:assumed-role/{}/{}",
-                    account_id(&key.owner),
-                    role.name,
-                    role.session
-                ),
-                None => key.arn(),
-            },
-        )
+        let role = key.session.as_ref().and_then(|it| it.role.as_ref());
+        Some(match role {
+            Some(role) => format!(
+                "arn:aws:sts::{}:assumed-role/{}/{}",
+                account_id(&key.owner),
+                role.name,
+                role.session
+            ),
+            None => key.arn(),
+        })
     }
 
     /// The access key's id, as in the lines of S3 requests, and its user.

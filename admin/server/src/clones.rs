@@ -1,20 +1,16 @@
 //! Starts, shows and cancels clones. The gateways do the copying.
 
+use crate::buckets::parse_name;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, bucket_lookup};
-use axum::http::StatusCode;
 use ringfort_admin_api::clone::{
     CloneInfo, CloneList, CloneState, GetClone, GetClones, PostClone, PostCloneCancel, UncopiedKey,
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{CatalogError, CloneEnd, CloneRecord, Sharing};
-use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
-use std::time::Duration;
-
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn list(
     state: AdminState,
@@ -25,15 +21,8 @@ pub(crate) async fn list(
     Ok(CloneList { clones })
 }
 
-/// The unfinished clones, for the cluster's status, or why they cannot be read now.
-pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<CloneInfo>, String> {
-    let clones = tokio::time::timeout(STATUS_TIMEOUT, unfinished(state));
-    let clones = clones.await.map_err(|_| "it took too long")?;
-    clones.map_err(|error| error.to_string())
-}
-
 /// The right to see jobs does not cover the names of objects.
-async fn unfinished(state: &AdminState) -> Result<Vec<CloneInfo>, CatalogError> {
+pub(crate) async fn unfinished(state: &AdminState) -> Result<Vec<CloneInfo>, CatalogError> {
     let jobs = state.catalog.unfinished_clones().await?;
     let clones = jobs.into_iter().map(|job| CloneInfo {
         failures: Vec::new(),
@@ -48,24 +37,24 @@ pub(crate) async fn start(
     PostClone { body: request }: PostClone,
 ) -> Result<CloneInfo, ApiError> {
     caller.require(Right::InspectObjects)?;
-    let source = bucket_lookup::find(&state, &request.source).await?;
+    let source = state.catalog.require_bucket(&request.source).await?;
     // Whoever manages an account can give themselves a key that reads its buckets, so the copy opens nothing new to them.
     caller.require_for(Right::ManageAccounts, &source.owner)?;
     let catalog = &state.catalog;
     catalog.require(ExtensionTag::BUCKET_SNAPSHOTS, "a clone")?;
-    let name = parse(&request.bucket)?;
+    let name = parse_name(&request.bucket)?;
     if request.prefix.len() > ObjectKey::MAX_BYTES || request.prefix.contains('\0') {
         return Err(ApiError::invalid("no key can begin with that prefix"));
     }
     let snapshot = source.snapshots.named(&request.snapshot).ok_or_else(|| {
         let why = "the bucket has no such snapshot: `ringfort snapshot list` shows them";
-        ApiError::new(StatusCode::NOT_FOUND, "NoSuchSnapshot", why)
+        ApiError::not_found("NoSuchSnapshot", why)
     })?;
     let sharing = Sharing::new(state.default_object_ownership, &source.owner);
     let started = catalog.start_clone((&source, snapshot), &request.prefix, &name, &sharing);
     let record = started.await?.ok_or_else(|| {
         let why = "a bucket of that name exists, and is not this clone: choose another name";
-        ApiError::new(StatusCode::CONFLICT, "BucketAlreadyExists", why)
+        ApiError::conflict("BucketAlreadyExists", why)
     })?;
     if record.progress.end.is_none() {
         let from = format!("{}/{} at {}", source.name, request.prefix, snapshot.name);
@@ -81,7 +70,7 @@ pub(crate) async fn show(
     _: Caller,
     GetClone { name }: GetClone,
 ) -> Result<CloneInfo, ApiError> {
-    let record = state.catalog.clone_of(&parse(&name)?).await?;
+    let record = state.catalog.clone_of(&parse_name(&name)?).await?;
     let record = record.ok_or_else(|| no_such_clone("there is no clone of that name"))?;
     Ok(describe(&name, record))
 }
@@ -94,7 +83,7 @@ pub(crate) async fn cancel(
     let bucket = bucket_lookup::lookup(&state, &name).await?;
     let owner = bucket.as_ref().map_or("", |it| it.owner.as_str());
     caller.require_for(Right::ManageAccounts, owner)?;
-    let parsed = parse(&name)?;
+    let parsed = parse_name(&name)?;
     let cancelled = state.catalog.cancel_clone(&parsed, body.keeps_bucket);
     let mut record = cancelled
         .await?
@@ -107,15 +96,7 @@ pub(crate) async fn cancel(
 
 fn no_such_clone(why: &str) -> ApiError {
     let message = format!("{why}: `ringfort bucket clones list` shows the unfinished ones");
-    ApiError::new(StatusCode::NOT_FOUND, "NoSuchClone", message)
-}
-
-fn parse(name: &str) -> Result<BucketName, ApiError> {
-    BucketName::parse(name).map_err(|_| {
-        ApiError::invalid(
-            "that is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens",
-        )
-    })
+    ApiError::not_found("NoSuchClone", message)
 }
 
 fn describe(bucket: &str, record: CloneRecord) -> CloneInfo {

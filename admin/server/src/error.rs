@@ -42,6 +42,22 @@ impl ApiError {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
     }
 
+    pub(crate) fn conflict(code: &'static str, message: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, code, message)
+    }
+
+    pub(crate) fn not_found(code: &'static str, message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, code, message)
+    }
+
+    pub(crate) fn refused(message: impl Into<String>) -> Self {
+        Self::conflict("Refused", message)
+    }
+
+    pub(crate) fn failed(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Failed", message)
+    }
+
     pub(crate) fn outcome_unknown(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "OutcomeUnknown", message)
     }
@@ -61,16 +77,13 @@ impl ApiError {
     }
 
     pub(crate) fn no_part_in_recovery() -> Self {
-        Self::new(
-            StatusCode::CONFLICT,
-            "Refused",
+        Self::refused(
             "this process has no vote on the layout: ask a remaining storage node (--admin-endpoint is its --admin-listen)",
         )
     }
 
     pub(crate) fn no_such_route() -> Self {
-        Self::new(
-            StatusCode::NOT_FOUND,
+        Self::not_found(
             "NoSuchRoute",
             "the admin API has no such route: is the client of another release?",
         )

@@ -2,7 +2,7 @@
 
 pub(crate) mod backlog;
 mod bad_disks;
-mod imports;
+pub(crate) mod deadline;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
 pub(crate) mod report;

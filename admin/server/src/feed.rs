@@ -20,8 +20,6 @@ use std::time::Duration;
 
 /// How long a request waits for events.
 const WAIT: Duration = Duration::from_secs(3);
-/// `status` and `doctor` must answer even if the feeds cannot be read.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many subscriptions the cluster's status names.
 const BEHIND_SHOWN_MAX: usize = 20;
 
@@ -47,12 +45,9 @@ pub(crate) async fn show(
 pub(crate) async fn change(
     state: AdminState,
     caller: Caller,
-    PutFeed {
-        name,
-        body: request,
-    }: PutFeed,
+    PutFeed { name, body }: PutFeed,
 ) -> Result<FeedInfo, ApiError> {
-    if request
+    if body
         .retention_s
         .is_some_and(|it| !(1..=RETENTION_S_MAX).contains(&it))
     {
@@ -62,8 +57,8 @@ pub(crate) async fn change(
     }
     let bucket = state.catalog.require_bucket(&name).await?;
     let apply = |feed: &mut FeedState| {
-        feed.retention_s = request.retention_s.or(feed.retention_s);
-        if let Some(is_enabled) = request.is_enabled {
+        feed.retention_s = body.retention_s.or(feed.retention_s);
+        if let Some(is_enabled) = body.is_enabled {
             (feed.is_enabled, feed.watched_until_ms) = (is_enabled, None);
         }
     };
@@ -121,11 +116,6 @@ pub(crate) async fn accept_gaps(
     Ok(AcceptedGaps { subscriptions })
 }
 
-/// The subscriptions for the cluster's status.
-pub(crate) async fn for_status(state: &AdminState) -> FoundSubscriptions {
-    state.feeds.search(STATUS_TIMEOUT).await
-}
-
 /// Names the subscriptions that have missed events, fail or lag, the worst first.
 pub(crate) fn add_to(status: &mut ClusterStatus, found: FoundSubscriptions) {
     let mut behind = found.subscriptions;
@@ -145,9 +135,7 @@ impl From<WatchError> for ApiError {
         match error {
             WatchError::Catalog(error) => error.into(),
             WatchError::ForeignCursor => Self::invalid(error.to_string()),
-            WatchError::Removed => {
-                Self::new(StatusCode::NOT_FOUND, "NoSuchBucket", error.to_string())
-            }
+            WatchError::Removed => Self::not_found("NoSuchBucket", error.to_string()),
             WatchError::Gap(_) | WatchError::TurnedOff => {
                 let message =
                     format!("{error}: watch again from `now`, and list the bucket to catch up");

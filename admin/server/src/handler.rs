@@ -78,9 +78,7 @@ where
 }
 
 fn respond(status: StatusCode, json: serde_json::Result<Vec<u8>>) -> Outcome {
-    let json = json.map_err(|why| {
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "Failed", why.to_string())
-    })?;
+    let json = json.map_err(|why| ApiError::failed(why.to_string()))?;
     Ok((status, [(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 

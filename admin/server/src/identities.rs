@@ -110,8 +110,7 @@ pub(crate) async fn change(
 ) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
     if account != OPERATORS_ACCOUNT && !catalog.has_account(&account).await? {
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
+        return Err(ApiError::not_found(
             "NoSuchAccount",
             format!(
                 "there is no account {account:?}: an account is created with its first access key (`ringfort key create --owner`) or its first role (`ringfort role create --account`)"

@@ -35,21 +35,17 @@ pub(crate) async fn show(
 pub(crate) async fn start(
     state: AdminState,
     caller: Caller,
-    PutImport {
-        name,
-        query,
-        body: request,
-    }: PutImport,
+    PutImport { name, query, body }: PutImport,
 ) -> Result<ImportInfo, ApiError> {
     let consent = ImportConsent::from(query);
-    if !request.no_identities {
+    if !body.no_identities {
         caller.require(Right::ManageAccounts)?;
     }
     let free_bytes = free_bytes(&state).await;
     let info = Imports(&state.catalog)
         .start(
             &name,
-            &request,
+            &body,
             &consent,
             state.replicator.client(),
             free_bytes,

@@ -4,7 +4,6 @@ use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::rate_limits;
-use axum::http::StatusCode;
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
 use ringfort_admin_api::message::{
     CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey, PostKeySecret,
@@ -36,7 +35,7 @@ pub(crate) async fn create(
         policy: request.policy,
         ..KeyTerms::default()
     };
-    check_terms(&terms, state.coordinator.environment().now_ms())?;
+    check_terms(&terms, state.now_ms())?;
     let spec = NewKey {
         id: request.access_key,
         secret: request.secret_key,
@@ -48,7 +47,7 @@ pub(crate) async fn create(
     let shared = caller.shared_limit();
     let key = match (request.user, request.role) {
         (None, KeyRole::ByPolicy) => {
-            return Err(invalid(
+            return Err(ApiError::invalid(
                 "a key with the role by-policy must belong to a user: name the user",
             ));
         }
@@ -63,7 +62,7 @@ pub(crate) async fn create(
             made.await?
         }
         (Some(_), _) => {
-            return Err(invalid(
+            return Err(ApiError::invalid(
                 "a user's key has the role by-policy and no list of buckets: the user's policies say what it may do",
             ));
         }
@@ -74,15 +73,14 @@ pub(crate) async fn create(
         None => key.id.clone(),
     };
     caller.changed(&key.owner, "CreateAccessKey", &what, key.role.name());
-    let created = CreatedKey {
+    Ok(CreatedKey {
         role: of_role(key.role),
         access_key: key.id,
         secret_key: key.secret,
         name: key.name,
         owner: key.owner,
         buckets: key.buckets,
-    };
-    Ok(created)
+    })
 }
 
 pub(crate) async fn list(
@@ -151,7 +149,7 @@ pub(crate) async fn rotate(
     if request.make_operator {
         caller.require(Right::ManageOperators)?;
         if !is_unrestricted(&key) {
-            return Err(invalid(
+            return Err(ApiError::invalid(
                 "only an enabled key with the role admin and no restrictions can be an operator: see `ringfort operator create`",
             ));
         }
@@ -205,11 +203,7 @@ async fn admit_standalone_key(catalog: &Catalog, caller: &Caller) -> Result<(), 
     if keys.len() >= KEYS_MAX {
         let message =
             format!("the account already has {KEYS_MAX} keys without a user: delete some first");
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
-            "LimitExceeded",
-            message,
-        ));
+        return Err(ApiError::conflict("LimitExceeded", message));
     }
     Ok(())
 }
@@ -224,7 +218,7 @@ async fn authorize_change(
         Some(key) => {
             let is_own = caller.key.as_ref().is_some_and(|own| own.id == id);
             if is_own && !caller.has(Right::ManageAccounts) {
-                return Err(invalid(
+                return Err(ApiError::invalid(
                     "you signed in with this key: use another one, so that your account keeps an administrator",
                 ));
             }
@@ -257,8 +251,7 @@ async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ApiE
             .iter()
             .any(|other| other.id != id && is_unrestricted(other))
     {
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
+        return Err(ApiError::conflict(
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",
         ));
@@ -268,17 +261,17 @@ async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ApiE
 
 fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ApiError> {
     if terms.expires_ms.is_some_and(|until_ms| until_ms <= now_ms) {
-        return Err(invalid("the key would expire at once: choose a later time"));
+        return Err(ApiError::invalid(
+            "the key would expire at once: choose a later time",
+        ));
     }
     let policy = terms.policy.as_deref().map(Policy::parse_of_identity);
     match policy.transpose() {
         Ok(_) => Ok(()),
-        Err(wrong) => Err(invalid(format!("the key's policy is malformed: {wrong}"))),
+        Err(wrong) => Err(ApiError::invalid(format!(
+            "the key's policy is malformed: {wrong}"
+        ))),
     }
-}
-
-fn invalid(message: impl Into<String>) -> ApiError {
-    CatalogError::Invalid(message.into()).into()
 }
 
 /// Everything but the secret.

@@ -60,7 +60,7 @@ pub(crate) async fn rotate(
             let why = format!(
                 "the key was rotated, but some credentials still need the old generation ({error}): gateways go on sealing them"
             );
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", why)
+            ApiError::unavailable(why)
         })?;
     }
     if wanted.force {
@@ -87,7 +87,7 @@ pub(crate) async fn export(
     if file.0.is_empty() {
         let why =
             "the nodes have no built-in keys to export: back up the key file or Vault instead";
-        return Err(ApiError::new(StatusCode::CONFLICT, "NoBuiltInKeys", why));
+        return Err(ApiError::conflict("NoBuiltInKeys", why));
     }
     caller.changed("", "ExportKmsKeys", "", &file.0.len().to_string());
     Ok(KmsKeyFile {

@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::error::ApiError;
 use crate::evidence::jobs;
-use axum::http::StatusCode;
 use ringfort_admin_api::jobs::{JobInfo, JobList, ProcessJobs};
 use ringfort_admin_api::kms::ProcessKeys;
 use ringfort_coordinator::JOB_REPORT_EVERY;
@@ -61,11 +60,7 @@ pub(crate) async fn check(
                  settings, or add --skip-gateway-check",
                 found.lacking.join("; ")
             );
-            return Err(ApiError::new(
-                StatusCode::CONFLICT,
-                "GatewayLacksKey",
-                message,
-            ));
+            return Err(ApiError::conflict("GatewayLacksKey", message));
         }
         sleep(ASK_EVERY).await;
     }

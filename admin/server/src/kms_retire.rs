@@ -4,7 +4,6 @@ use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::kms::to_version;
-use axum::http::StatusCode;
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::key_usage::{KeyUsage, KeyUsageRequest};
 use ringfort_admin_api::kms::{KmsRetirement, PostKmsRetirement};
@@ -133,5 +132,5 @@ fn needed_by(usage: &KeyUsage, generation: &Generation, is_whole: bool) -> ApiEr
 
 fn in_use(why: &str) -> ApiError {
     let message = format!("nothing was retired: {why}. With --force, it is retired all the same");
-    ApiError::new(StatusCode::CONFLICT, "KmsKeyInUse", message)
+    ApiError::conflict("KmsKeyInUse", message)
 }

@@ -3,7 +3,6 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, tiers};
-use axum::http::StatusCode;
 use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, nodes_out, short_id};
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
@@ -62,8 +61,8 @@ pub(crate) async fn plan(
     let next = if request.changes.is_empty() {
         Layout::clone(&layout)
     } else {
-        let change = request.resolve(&layout).map_err(invalid)?;
-        apply(&layout, &change).map_err(|why| refused(why.to_string()))?
+        let change = request.resolve(&layout).map_err(ApiError::invalid)?;
+        apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?
     };
     let statuses = state.coordinator.node_statuses().await;
     let disks = survey_disks(&state.coordinator, &layout, &statuses).await;
@@ -98,17 +97,17 @@ pub(crate) async fn change(
     PostLayoutChange { body: request }: PostLayoutChange,
 ) -> Result<Changed, ApiError> {
     let layout = current(&state)?;
-    let change = request.resolve(&layout).map_err(invalid)?;
+    let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = state.change_layout.ok_or_else(|| {
-        refused(
-            "this process cannot change the layout: ask the admin API of a storage node".to_owned(),
+        ApiError::refused(
+            "this process cannot change the layout: ask the admin API of a storage node",
         )
     })?;
     let nodes_out = nodes_out(&change);
     let changed = change_layout(change).await;
-    let version = changed.map_err(|why| refused(in_names(&layout, why)))?;
+    let version = changed.map_err(|why| ApiError::refused(in_names(&layout, why)))?;
     tracing::info!(version, change = ?request.changes, "changed the layout");
     caller.changed(
         "",
@@ -121,34 +120,19 @@ pub(crate) async fn change(
 
 fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {
     state.coordinator.layout().ok_or_else(|| {
-        ApiError::new(
-            StatusCode::CONFLICT,
+        ApiError::conflict(
             "NoLayout",
             "the cluster has no layout yet: not all nodes have joined",
         )
     })
 }
 
-fn invalid(why: String) -> ApiError {
-    ApiError::new(StatusCode::BAD_REQUEST, "Invalid", why)
-}
-
-fn refused(why: String) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, "Refused", why)
-}
-
 /// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
 async fn off_thread<T: Send + 'static>(
     think: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    match spawn_blocking(think).await {
-        Ok(answer) => Ok(answer),
-        Err(error) => Err(ApiError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "Failed",
-            format!("cannot compute the layout: {error}"),
-        )),
-    }
+    let answer = spawn_blocking(think).await;
+    answer.map_err(|error| ApiError::failed(format!("cannot compute the layout: {error}")))
 }
 
 /// Replaces node ids in a refusal with names, which the deciding node may no longer know.

@@ -1,7 +1,6 @@
 //! A bucket's lifecycle rules, and what they will remove. Nothing is changed here.
 
 use crate::AdminState;
-use crate::bucket_lookup::find;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::policy::allows;
@@ -28,7 +27,7 @@ pub(crate) async fn rules(
     _: Caller,
     GetLifecycle { name }: GetLifecycle,
 ) -> Result<LifecycleRules, ApiError> {
-    let bucket = find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
     Ok(LifecycleRules {
         rules: rules.map(to_info).collect(),
@@ -38,13 +37,10 @@ pub(crate) async fn rules(
 pub(crate) async fn preview(
     state: AdminState,
     caller: Caller,
-    PostLifecyclePreview {
-        name,
-        body: request,
-    }: PostLifecyclePreview,
+    PostLifecyclePreview { name, body }: PostLifecyclePreview,
 ) -> Result<PreviewPage, ApiError> {
-    let bucket = find(&state, &name).await?;
-    let draft = request
+    let bucket = state.catalog.require_bucket(&name).await?;
+    let draft = body
         .document
         .map(|document| parse_draft(&state, &caller, &bucket, &document))
         .transpose()?;
@@ -58,7 +54,7 @@ pub(crate) async fn preview(
         day: LifecycleDay::lasting(state.lifecycle_day),
         until_ms: u64::MAX,
     };
-    let given = request.place.and_then(|place| hex::decode(place).ok());
+    let given = body.place.and_then(|place| hex::decode(place).ok());
     let mut place = given.map_or(ScanCursor::START, |place| ScanCursor::decode(&place));
     let now_ms = survey.coordinator.environment().now_ms();
     let mut groups = Groups::default();

@@ -62,7 +62,7 @@ pub(crate) async fn in_bucket(
     if query.prefix.len() > 1024 {
         return Err(ApiError::invalid("a prefix has at most 1,024 bytes"));
     }
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let key = caller.key.clone();
     let key = key.unwrap_or_else(|| token_key(Some(&bucket.owner)));
     let facts = caller.client.facts(&state, &key);

@@ -1,11 +1,10 @@
 //! Explains who may do what with a bucket. Changes nothing and reads no object.
 
 use crate::AdminState;
-use crate::bucket_lookup;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::s3::token_key;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
@@ -32,21 +31,15 @@ const CONNECTION_KEYS: [&str; 4] = [
 pub(crate) async fn explain(
     state: AdminState,
     caller: Caller,
-    PostExplain {
-        name,
-        body: request,
-    }: PostExplain,
+    PostExplain { name, body }: PostExplain,
 ) -> Result<Explanation, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
-    let requester = match (&request.access_key, &request.user) {
+    let bucket = state.catalog.require_bucket(&name).await?;
+    let requester = match (&body.access_key, &body.user) {
         (None, None) => None,
-        (Some(id), None) => Some(
-            state
-                .catalog
-                .access_key(id)
-                .await?
-                .ok_or(CatalogError::NoSuchKey)?,
-        ),
+        (Some(id), None) => {
+            let key = state.catalog.access_key(id).await?;
+            Some(key.ok_or(CatalogError::NoSuchKey)?)
+        }
         (None, Some(user)) => Some(key_of_user(&state, &bucket.owner, user).await?),
         (Some(_), Some(_)) => {
             return Err(ApiError::invalid("give an access key or a user, not both"));
@@ -66,23 +59,20 @@ pub(crate) async fn explain(
         now_ms: state.now_ms(),
         region: &bucket.region,
     };
-    evaluate(&facts, &bucket, &request, true, &CONNECTION_KEYS)
+    evaluate(&facts, &bucket, &body, true, &CONNECTION_KEYS)
 }
 
 pub(crate) async fn explain_self(
     state: AdminState,
     caller: Caller,
-    PostExplainSelf {
-        name,
-        body: request,
-    }: PostExplainSelf,
+    PostExplainSelf { name, body }: PostExplainSelf,
 ) -> Result<Explanation, ApiError> {
-    if request.access_key.is_some() || request.user.is_some() {
+    if body.access_key.is_some() || body.user.is_some() {
         return Err(ApiError::invalid(
             "this route explains the caller's own requests: give no access key or user",
         ));
     }
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let key = caller
         .key
         .clone()
@@ -90,7 +80,7 @@ pub(crate) async fn explain_self(
     let facts = caller.client.facts(&state, &key);
     let shows_policy = allows(&facts, &bucket, "s3:GetBucketPolicy");
     if !shows_policy
-        && !request
+        && !body
             .conditions
             .iter()
             .all(|(key, _)| key.starts_with("s3:"))
@@ -99,7 +89,7 @@ pub(crate) async fn explain_self(
             "trying conditions other than s3:… needs s3:GetBucketPolicy",
         ));
     }
-    evaluate(&facts, &bucket, &request, shows_policy, &[])
+    evaluate(&facts, &bucket, &body, shows_policy, &[])
 }
 
 /// Whether the requester has an S3 permission for the bucket itself.
@@ -148,13 +138,8 @@ async fn key_of_user(
         name: user.name,
         id: user.id,
     });
-    Ok(Arc::new(
-        state
-            .catalog
-            .with_principal(key)
-            .await?
-            .ok_or(CatalogError::NoSuchKey)?,
-    ))
+    let key = state.catalog.with_principal(key).await?;
+    Ok(Arc::new(key.ok_or(CatalogError::NoSuchKey)?))
 }
 
 /// `shows_policy`: whether the explanation may quote the bucket's policy. `unknown_keys`: those that `facts` only guess.
@@ -167,14 +152,10 @@ fn evaluate(
 ) -> Result<Explanation, ApiError> {
     let requester = facts.requester;
     let permission = Permission::find(&request.action).ok_or_else(|| {
-        ApiError::new(
-            StatusCode::BAD_REQUEST,
-            "Invalid",
-            format!(
-                "no request needs the action {:?}; there are s3:GetObject, s3:PutObject and s3:ListBucket, for example",
-                request.action
-            ),
-        )
+        ApiError::invalid(format!(
+            "no request needs the action {:?}; there are s3:GetObject, s3:PutObject and s3:ListBucket, for example",
+            request.action
+        ))
     })?;
     let mut values = facts.context(bucket);
     for (key, _) in &request.conditions {

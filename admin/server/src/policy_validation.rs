@@ -50,17 +50,11 @@ struct PolicyDiagnostic {
 }
 
 impl From<PolicyError> for PolicyDiagnostic {
-    fn from(
-        PolicyError {
-            line,
-            column,
-            message,
-        }: PolicyError,
-    ) -> Self {
+    fn from(error: PolicyError) -> Self {
         Self {
-            message,
-            line,
-            column,
+            message: error.message,
+            line: error.line,
+            column: error.column,
         }
     }
 }

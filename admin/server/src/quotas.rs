@@ -24,34 +24,28 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn set_of_bucket(
     state: AdminState,
     caller: Caller,
-    PutBucketQuota {
-        name,
-        body: request,
-    }: PutBucketQuota,
+    PutBucketQuota { name, body }: PutBucketQuota,
 ) -> Result<QuotaInfo, ApiError> {
     check_level(&state.catalog)?;
     let bucket = state.catalog.require_bucket(&name).await?;
-    let quota = of_info(request);
+    let quota = of_info(body);
     state.catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
-    Ok(request)
+    Ok(body)
 }
 
 pub(crate) async fn set_of_account(
     state: AdminState,
     caller: Caller,
-    PutAccountQuota {
-        name: account,
-        body: request,
-    }: PutAccountQuota,
+    PutAccountQuota { name, body }: PutAccountQuota,
 ) -> Result<QuotaInfo, ApiError> {
     check_level(&state.catalog)?;
-    let quota = of_info(request);
-    state.catalog.set_account_quota(&account, quota).await?;
+    let quota = of_info(body);
+    state.catalog.set_account_quota(&name, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
-    caller.changed(&account, "SetAccountQuota", &account, &value);
-    Ok(request)
+    caller.changed(&name, "SetAccountQuota", &name, &value);
+    Ok(body)
 }
 
 pub(crate) async fn accounts(
@@ -61,32 +55,16 @@ pub(crate) async fn accounts(
 ) -> Result<AccountList, ApiError> {
     let catalog = &state.catalog;
     let mut accounts: BTreeMap<String, AccountInfo> = BTreeMap::new();
-    let of = |accounts: &mut BTreeMap<String, AccountInfo>, name: &str| {
-        let begin = || AccountInfo {
-            name: name.to_owned(),
-            buckets: 0,
-            usage: Some(UsageInfo::default()),
-            quota: QuotaInfo::default(),
-            rate_limit: RateLimitInfo::default(),
-        };
-        accounts
-            .entry(name.to_owned())
-            .or_insert_with(begin)
-            .clone()
-    };
     for key in catalog.list_keys().await? {
-        of(&mut accounts, &key.owner);
+        entry(&mut accounts, &key.owner);
     }
     for (name, quota, limit) in catalog.account_limits().await? {
-        let account = AccountInfo {
-            quota: to_info(quota),
-            rate_limit: rate_limits::to_info(limit),
-            ..of(&mut accounts, &name)
-        };
-        accounts.insert(name, account);
+        let account = entry(&mut accounts, &name);
+        account.quota = to_info(quota);
+        account.rate_limit = rate_limits::to_info(limit);
     }
     for name in catalog.accounts_with_identities().await? {
-        of(&mut accounts, &name);
+        entry(&mut accounts, &name);
     }
     accounts.retain(|name, _| caller.may_read(name));
     let mut buckets = catalog.list_buckets().await?;
@@ -94,16 +72,25 @@ pub(crate) async fn accounts(
     let references: Vec<BucketRef> = buckets.iter().map(|bucket| bucket.reference).collect();
     let usage = usage_of(catalog.coordinator(), &references).await;
     for (bucket, usage) in buckets.iter().zip(usage) {
-        let mut account = of(&mut accounts, &bucket.owner);
+        let account = entry(&mut accounts, &bucket.owner);
         account.buckets += 1;
         account.usage = account.usage.zip(usage).map(|(sum, more)| UsageInfo {
             objects: sum.objects.saturating_add(more.objects),
             bytes: sum.bytes.saturating_add(more.bytes),
         });
-        accounts.insert(bucket.owner.clone(), account);
     }
     Ok(AccountList {
         accounts: accounts.into_values().collect(),
+    })
+}
+
+fn entry<'a>(accounts: &'a mut BTreeMap<String, AccountInfo>, name: &str) -> &'a mut AccountInfo {
+    accounts.entry(name.to_owned()).or_insert(AccountInfo {
+        name: name.to_owned(),
+        buckets: 0,
+        usage: Some(UsageInfo::default()),
+        quota: QuotaInfo::default(),
+        rate_limit: RateLimitInfo::default(),
     })
 }
 

@@ -25,19 +25,16 @@ pub(crate) async fn set_of_account(
 pub(crate) async fn set_of_bucket(
     state: AdminState,
     caller: Caller,
-    PutBucketRateLimit {
-        name,
-        body: request,
-    }: PutBucketRateLimit,
+    PutBucketRateLimit { name, body }: PutBucketRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
     let catalog = &state.catalog;
     check_level(catalog)?;
     let bucket = catalog.require_bucket(&name).await?;
-    let limit = of_info(request);
+    let limit = of_info(body);
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&bucket.owner, "SetBucketLimit", name.as_str(), &value);
-    Ok(request)
+    Ok(body)
 }
 
 pub(crate) async fn set_of_key(

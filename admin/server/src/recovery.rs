@@ -4,7 +4,6 @@ use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
 use ringfort_admin_api::recovery::{
     GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
@@ -54,7 +53,7 @@ pub(crate) async fn plan(
     _: Caller,
     PostRecoveryPlan { body: request }: PostRecoveryPlan,
 ) -> Result<RecoveryPlan, ApiError> {
-    recover.plan(request).await.map_err(refused)
+    recover.plan(request).await.map_err(ApiError::refused)
 }
 
 pub(crate) async fn carry_out(
@@ -63,8 +62,8 @@ pub(crate) async fn carry_out(
     PostRecovery { body: request }: PostRecovery,
 ) -> Result<RecoveryDone, ApiError> {
     if request.confirm.as_deref() != Some(recover.cluster_id().as_str()) {
-        return Err(refused(
-            "giving up is final: confirm it with the cluster's id (--confirm)".to_owned(),
+        return Err(ApiError::refused(
+            "giving up is final: confirm it with the cluster's id (--confirm)",
         ));
     }
     // Runs to completion even if the caller disconnects. If it is interrupted, repeating the request finishes it.
@@ -72,9 +71,5 @@ pub(crate) async fn carry_out(
     let done = doing.await.unwrap_or_else(|_| {
         Err("the recovery was interrupted: run the same command again to finish it".to_owned())
     });
-    done.map_err(refused)
-}
-
-fn refused(why: String) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, "Refused", why)
+    done.map_err(ApiError::refused)
 }

@@ -5,7 +5,6 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::evidence::backlog::Backlogs;
 use crate::evidence::nodes::name_of;
-use axum::http::StatusCode;
 use ringfort_admin_api::health::{
     GetRepair, NodeRepairState, PostRepair, RepairStarted, RepairState,
 };
@@ -27,11 +26,7 @@ pub(crate) async fn start_repair(
         }
     }
     if nodes.is_empty() {
-        return Err(ApiError::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Unavailable",
-            "no node answers",
-        ));
+        return Err(ApiError::unavailable("no node answers"));
     }
     Ok(RepairStarted { nodes })
 }

@@ -4,12 +4,10 @@ use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use axum::http::StatusCode;
-use futures_util::future::try_join;
-use ringfort_admin_api::failover::BucketRoleInfo;
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::replication::{
     ChangeLinks, CheckedCopies, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes,
-    GetRetryQueue, LinkInfo, LinkList, ParkedPage, PostComparison, PostCopyCheck, PostLinkAction,
+    GetRetryQueue, LinkList, ParkedPage, PostComparison, PostCopyCheck, PostLinkAction,
     PostRemoteTest, PostReplicationRule, PutRemote, RemoteInfo, RemoteList,
 };
 use ringfort_admin_api::rights::Right;
@@ -17,10 +15,6 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Catalog, DefinitionKind as _};
 use ringfort_import::SourceClient;
 use ringfort_replication::{ReplicationError, Replicator};
-use std::time::Duration;
-
-/// `status` and `doctor` must answer even if the catalog cannot be read.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn list_remotes(
     state: AdminState,
@@ -34,13 +28,10 @@ pub(crate) async fn list_remotes(
 pub(crate) async fn add_remote(
     state: AdminState,
     caller: Caller,
-    PutRemote {
-        name,
-        body: request,
-    }: PutRemote,
+    PutRemote { name, body }: PutRemote,
 ) -> Result<RemoteInfo, ApiError> {
     let replicator = &state.replicator;
-    replicator.add_remote(&name, request).await?;
+    replicator.add_remote(&name, body).await?;
     let info = replicator.remote_info(&name).await?;
     caller.changed("", "AddRemote", &name, &info.endpoint);
     Ok(info)
@@ -83,13 +74,10 @@ pub(crate) async fn show(
 pub(crate) async fn add(
     state: AdminState,
     caller: Caller,
-    PostReplicationRule {
-        bucket,
-        body: request,
-    }: PostReplicationRule,
+    PostReplicationRule { bucket, body }: PostReplicationRule,
 ) -> Result<LinkList, ApiError> {
-    state.replicator.add_rule(&bucket, &request).await?;
-    caller.changed("", "AddReplication", &bucket, &request.target);
+    state.replicator.add_rule(&bucket, &body).await?;
+    caller.changed("", "AddReplication", &bucket, &body.target);
     show(state, caller, GetBucketLinks { bucket }).await
 }
 
@@ -121,17 +109,14 @@ pub(crate) async fn parked(
 pub(crate) async fn compare(
     state: AdminState,
     caller: Caller,
-    PostComparison {
-        bucket,
-        body: request,
-    }: PostComparison,
+    PostComparison { bucket, body }: PostComparison,
 ) -> Result<ComparePage, ApiError> {
-    if request.accept {
+    if body.accept {
         caller.require(Right::ManageReplication)?;
     }
-    let page = state.replicator.compare(&bucket, &request).await?;
-    if request.accept && (page.next.is_none() || !page.accepted.is_empty()) {
-        caller.changed("", "AcceptReplicationFaults", &bucket, &request.target);
+    let page = state.replicator.compare(&bucket, &body).await?;
+    if body.accept && (page.next.is_none() || !page.accepted.is_empty()) {
+        caller.changed("", "AcceptReplicationFaults", &bucket, &body.target);
     }
     Ok(page)
 }
@@ -152,19 +137,6 @@ pub(crate) async fn note_loaded(catalog: &Catalog, bucket: &str) -> Option<Strin
     let replicator = Replicator::new(catalog.clone(), SourceClient::default());
     let noted = replicator.note_loaded(bucket).await;
     noted.err().map(|error| error.to_string())
-}
-
-/// The links and the roles for the cluster's status, or why they cannot be read now.
-pub(crate) async fn for_status(
-    state: &AdminState,
-) -> Result<(Vec<LinkInfo>, Vec<BucketRoleInfo>), String> {
-    let replicator = &state.replicator;
-    let links = tokio::time::timeout(
-        STATUS_TIMEOUT,
-        try_join(replicator.links(), replicator.roles()),
-    );
-    let links = links.await.map_err(|_| "it took too long")?;
-    links.map_err(|error| error.to_string())
 }
 
 impl From<ReplicationError> for ApiError {

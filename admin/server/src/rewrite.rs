@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::key_usage::{KeyUsagePage, PostKeyUsage};
 use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage};
@@ -86,11 +85,7 @@ pub(crate) async fn start(
             "skipped {}, where another rewrite is unfinished: wait for it, or cancel it",
             busy.join(", ")
         );
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
-            "RewriteInProgress",
-            message,
-        ));
+        return Err(ApiError::conflict("RewriteInProgress", message));
     }
     Ok(started)
 }
@@ -105,11 +100,7 @@ pub(crate) async fn cancel(
         .await?
     {
         let message = "the bucket has no rewrite: `ringfort rewrite list` lists them";
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
-            "NoSuchRewrite",
-            message,
-        ));
+        return Err(ApiError::not_found("NoSuchRewrite", message));
     }
     caller.changed("", "CancelRewrite", &name, "");
     list(state, caller, GetRewrites {}).await
@@ -171,10 +162,7 @@ fn parse(name: &str) -> Result<BucketName, CatalogError> {
 }
 
 fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {
-    let (now_ms, progress) = (
-        state.catalog.coordinator().environment().now_ms(),
-        job.progress,
-    );
+    let (now_ms, progress) = (state.now_ms(), job.progress);
     RewriteInfo {
         bucket: job.bucket,
         action: match job.action {

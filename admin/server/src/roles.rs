@@ -14,23 +14,20 @@ const KIND: IdentityKind = IdentityKind::Role;
 pub(crate) async fn create(
     state: AdminState,
     caller: Caller,
-    PostRole {
-        account,
-        body: request,
-    }: PostRole,
+    PostRole { account, body }: PostRole,
 ) -> Result<RoleInfo, ApiError> {
     let catalog = &state.catalog;
     let new = NewIdentity {
-        name: request.name,
+        name: body.name,
         ..NewIdentity::default()
     };
-    let trust = request.trust.clone();
+    let trust = body.trust.clone();
     let terms = RoleTerms {
-        trust: request.trust,
-        session_max_s: request.session_max_s,
-        description: request.description,
+        trust: body.trust,
+        session_max_s: body.session_max_s,
+        description: body.description,
     };
-    let policies = request.policies.into_iter();
+    let policies = body.policies.into_iter();
     let policies = policies.map(|policy| (policy.name, policy.document));
     let created = catalog.create_role(
         &account,

@@ -3,7 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
+use crate::evidence::nodes::name_of;
 use ringfort_admin_api::message::{
     DiskScrubState, GetScrub, NodeScrubState, PostScrub, ScrubPassState, ScrubStarted, ScrubState,
     StartedPass,
@@ -21,8 +21,7 @@ pub(crate) async fn show(
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&ScrubStatusRequest {}).await;
     let nodes = replies.into_iter().map(|(id, reply)| {
-        let node = layout.nodes.iter().find(|node| node.id == id);
-        let name = node.map_or_else(|| id.to_string(), |node| node.name.clone());
+        let name = name_of(&layout, id);
         match reply {
             Ok(reply) => NodeScrubState {
                 name,
@@ -49,9 +48,7 @@ pub(crate) async fn start(
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     if wanted.rate_mib == Some(0) {
-        return Err(ApiError::new(
-            StatusCode::BAD_REQUEST,
-            "Invalid",
+        return Err(ApiError::invalid(
             "the rate must be at least 1 MiB per second",
         ));
     }
@@ -67,8 +64,7 @@ pub(crate) async fn start(
         .collect();
     if nodes.is_empty() {
         let name = wanted.node.unwrap_or_default();
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
+        return Err(ApiError::not_found(
             "NoSuchNode",
             format!("no node is called {name}: `ringfort status --verbose` lists them"),
         ));
@@ -92,17 +88,15 @@ pub(crate) async fn start(
         }
     }
     if passes.is_empty() {
-        return Err(ApiError::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Unavailable",
-            format!("not started on {}", silent.join(", ")),
-        ));
+        return Err(ApiError::unavailable(format!(
+            "not started on {}",
+            silent.join(", ")
+        )));
     }
-    let started = ScrubStarted {
+    Ok(ScrubStarted {
         passes,
         not_on: silent,
-    };
-    Ok(started)
+    })
 }
 
 /// The scrubs of all disks whose nodes answer, by disk.

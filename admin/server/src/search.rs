@@ -1,9 +1,9 @@
 //! Searches a page of a bucket's keys, within the caller's rights.
 
+use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::policy::allows_request;
-use crate::{AdminState, bucket_lookup};
 use ringfort_admin_api::policy::ExplainRequest;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::search::{PostSearch, SearchPage};
@@ -15,21 +15,18 @@ use ringfort_types::labels::Tags;
 pub(crate) async fn page(
     state: AdminState,
     caller: Caller,
-    PostSearch {
-        name,
-        body: request,
-    }: PostSearch,
+    PostSearch { name, body }: PostSearch,
 ) -> Result<SearchPage, ApiError> {
-    request.check().map_err(ApiError::invalid)?;
+    body.check().map_err(ApiError::invalid)?;
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = bucket_lookup::find(&state, &name).await?;
+        let bucket = state.catalog.require_bucket(&name).await?;
         let rights = SearchRights {
             state: &state,
             caller: &caller,
             bucket: &bucket,
         };
-        if !rights.may_list(&request.prefix) {
+        if !rights.may_list(&body.prefix) {
             return Err(ApiError::access_denied(format!(
                 "{} needs s3:ListBucket for this bucket and prefix, or the right {}",
                 caller.name(),
@@ -37,7 +34,7 @@ pub(crate) async fn page(
             )));
         }
         let may_read_tags = |key: &str, tags: &Tags| rights.may_read_tags(key, tags);
-        match objects.search_page(&bucket, &request, &may_read_tags).await {
+        match objects.search_page(&bucket, &body, &may_read_tags).await {
             Ok(page) => return Ok(page),
             Err(OperationError::BucketChanged) => {}
             Err(OperationError::Refused(error)) if error.status() < 500 => {

@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
 use ringfort_admin_api::site::SiteRole;
@@ -74,7 +73,7 @@ pub(crate) async fn apply(
     require_all(&caller, plan.rights())?;
     if request.agreed.is_some_and(|it| it != report.changes) {
         let why = "the store has changed since the plan was shown, so nothing was changed: repeat the command";
-        return Err(ApiError::new(StatusCode::CONFLICT, "PlanChanged", why));
+        return Err(ApiError::conflict("PlanChanged", why));
     }
     report.is_applied = true;
     // Even an empty plan makes the gateways reload their keys, which a read-only operator must not cause.

@@ -3,6 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::evidence::deadline::in_time;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
@@ -10,13 +11,9 @@ use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
     DeleteSite, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync, PutSite,
-    PutSiteSchedule, SiteInfo, SiteInvitation, SiteRole, SiteStatus,
+    PutSiteSchedule, SiteInvitation, SiteRole, SiteStatus,
 };
 use ringfort_site::SiteError;
-use std::time::Duration;
-
-/// `status` and `doctor` must answer even if the catalog cannot be read.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn show(state: AdminState, _: Caller, _: GetSite) -> Result<SiteStatus, ApiError> {
     Ok(state.sites.status().await?)
@@ -104,7 +101,8 @@ pub(crate) async fn warn(State(state): State<AdminState>, mut response: Response
     if !response.status().is_success() {
         return response;
     }
-    let warning = HeaderValue::from_static(match for_status(&state).await {
+    let status = in_time(Box::pin(state.sites.status())).await;
+    let warning = HeaderValue::from_static(match status.map(|it| it.site) {
         Ok(Some(site)) if site.role == SiteRole::Following => {
             "this site follows another, which does not get this change: change users, keys and buckets at the leader"
         }
@@ -113,13 +111,6 @@ pub(crate) async fn warn(State(state): State<AdminState>, mut response: Response
     });
     response.headers_mut().insert(WARNING_HEADER, warning);
     response
-}
-
-/// The pairing for the cluster's status, or why it cannot be read now.
-pub(crate) async fn for_status(state: &AdminState) -> Result<Option<SiteInfo>, String> {
-    let status = tokio::time::timeout(STATUS_TIMEOUT, state.sites.status());
-    let status = status.await.map_err(|_| "it took too long")?;
-    status.map(|it| it.site).map_err(|error| error.to_string())
 }
 
 impl From<SiteError> for ApiError {

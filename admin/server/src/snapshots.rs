@@ -1,8 +1,8 @@
 //! Takes, shows and deletes a bucket's snapshots, and sets their schedule.
 
+use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, bucket_lookup};
 use axum::http::StatusCode;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::snapshot::{
@@ -33,7 +33,7 @@ pub(crate) async fn show(
     _: Caller,
     GetSnapshot { name, snapshot }: GetSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     Ok(to_info(&bucket, find(&bucket, &snapshot)?))
 }
 
@@ -42,7 +42,7 @@ pub(crate) async fn create(
     caller: Caller,
     PostSnapshot { name, body }: PostSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     // A key of the leader could fill the places that the site's schedule needs.
     if runs_site_schedule(&state, &bucket).await? {
         caller.require(Right::CreateSnapshots)?;
@@ -65,7 +65,7 @@ pub(crate) async fn delete(
     caller: Caller,
     DeleteSnapshot { name, snapshot }: DeleteSnapshot,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let generation = find(&bucket, &snapshot)?.generation;
     if bucket.snapshots.notes.of_site.contains(&generation) {
         caller.require(Right::ManageSnapshots)?;
@@ -82,7 +82,7 @@ pub(crate) async fn set_schedule(
     PutSnapshotSchedule { name, body }: PutSnapshotSchedule,
 ) -> Result<SnapshotList, ApiError> {
     body.check().map_err(ApiError::invalid)?;
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     if runs_site_schedule(&state, &bucket).await? {
         return Err(ApiError::invalid(SITE_SCHEDULE));
     }
@@ -105,7 +105,7 @@ pub(crate) async fn end_schedule(
     caller: Caller,
     DeleteSnapshotSchedule { name }: DeleteSnapshotSchedule,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     if runs_site_schedule(&state, &bucket).await? {
         return Err(ApiError::invalid(SITE_SCHEDULE));
     }
@@ -119,7 +119,7 @@ pub(crate) async fn set_expiry(
     caller: Caller,
     PutSnapshotExpiry { name, body }: PutSnapshotExpiry,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     state
         .catalog
         .expire_older_versions(&bucket, body.days)
@@ -139,7 +139,7 @@ pub(crate) async fn release_hold(
     caller: Caller,
     DeleteSnapshotHold { name }: DeleteSnapshotHold,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = bucket_lookup::find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     if !bucket.snapshots.notes.of_site.is_empty() {
         caller.require(Right::ManageSnapshots)?;
     }
@@ -178,7 +178,7 @@ async fn runs_site_schedule(state: &AdminState, bucket: &Bucket) -> Result<bool,
 }
 
 async fn current_list(state: &AdminState, name: &str) -> Result<SnapshotList, ApiError> {
-    let bucket = bucket_lookup::find(state, name).await?;
+    let bucket = state.catalog.require_bucket(name).await?;
     Ok(to_list(&state.catalog, &bucket))
 }
 
@@ -230,7 +230,7 @@ impl From<SnapshotError> for ApiError {
             SnapshotError::TooMany => (StatusCode::CONFLICT, "TooManySnapshots"),
             SnapshotError::NotVersioned => {
                 let why = format!("{error}: `ringfort snapshot create --help` shows how");
-                return Self::new(StatusCode::CONFLICT, "InvalidBucketState", why);
+                return Self::conflict("InvalidBucketState", why);
             }
         };
         Self::new(status, code, error.to_string())

@@ -25,12 +25,9 @@ pub(crate) async fn list(
 pub(crate) async fn add(
     state: AdminState,
     caller: Caller,
-    PutTarget {
-        name,
-        body: request,
-    }: PutTarget,
+    PutTarget { name, body }: PutTarget,
 ) -> Result<AddedTarget, ApiError> {
-    let added = state.notifier.add(&name, request).await.map_err(refusal)?;
+    let added = state.notifier.add(&name, body).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "AddTarget", &name, &added.address);
     Ok(added)
 }
@@ -57,7 +54,7 @@ pub(crate) async fn skip(
         let why = format!(
             "the target {name:?} is not stuck at an event with this id: `ringfort target list` shows where it is stuck now"
         );
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "NoSuchEvent", why));
+        return Err(ApiError::not_found("NoSuchEvent", why));
     };
     let what = format!("{} {} of {bucket}/{}", event.id, event.name, event.key);
     caller.changed(OPERATORS_ACCOUNT, "SkipEvent", &name, &what);

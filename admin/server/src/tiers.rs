@@ -17,8 +17,6 @@ use ringfort_objects::tier_store::TierDefinition;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use std::time::Duration;
 
-/// `status` and `doctor` must answer even if the catalog cannot be read.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A scan is due once a day.
 const SCAN_OVERDUE_DAYS: u32 = 3;
 
@@ -38,17 +36,14 @@ pub(crate) async fn show(
 pub(crate) async fn add(
     state: AdminState,
     caller: Caller,
-    PutTier {
-        name,
-        body: mut request,
-    }: PutTier,
+    PutTier { name, mut body }: PutTier,
 ) -> Result<TierInfo, ApiError> {
     if state.tiers.definitions().get(&name).await?.is_none() {
         refuse_local_class(&state, &name)?;
     }
-    let accounts = request.accounts.take().map(AllowedAccounts::from_names);
-    let may_replace = request.replace;
-    let definition = definition_of(request)?;
+    let accounts = body.accounts.take().map(AllowedAccounts::from_names);
+    let may_replace = body.replace;
+    let definition = definition_of(body)?;
     let place = format!(
         "{} {}/{}",
         definition.endpoint, definition.bucket, definition.prefix
@@ -103,13 +98,6 @@ pub(crate) async fn remove(
     state.tiers.remove_definition(&name).await?;
     caller.changed("", "RemoveTier", &name, "");
     Ok(Deleted { deleted: name })
-}
-
-/// The tiers for the cluster's status, or why they cannot be read now.
-pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<TierInfo>, String> {
-    let tiers = tokio::time::timeout(STATUS_TIMEOUT, describe_all(state).boxed());
-    let tiers = tiers.await.map_err(|_| "it took too long")?;
-    tiers.map_err(|error| error.to_string())
 }
 
 /// Refuses to give replicas, zones or a code to a class that is a tier, unless it is coming home.
@@ -185,7 +173,7 @@ fn definition_of(request: AddTier) -> Result<TierDefinition, ApiError> {
     })
 }
 
-async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, DefinitionError> {
+pub(crate) async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, DefinitionError> {
     let known = state.tiers.list().await?;
     let described: Vec<_> = known
         .into_iter()

@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use ringfort_admin_api::message::{
     CreatedToken, Deleted, PostToken, PostTokenRevocation, TokenRole,
 };
@@ -30,7 +29,7 @@ pub struct JoinTokens {
 }
 
 fn refusal(message: String) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, "NoToken", message)
+    ApiError::conflict("NoToken", message)
 }
 
 impl AdminState {

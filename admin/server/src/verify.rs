@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use ringfort_admin_api::verify::{PostVerify, VerifyPage};
 use ringfort_objects::verify::{VerifyError, verify_page};
 use std::time::Duration;
@@ -19,10 +18,6 @@ pub(crate) async fn page(
     match verify_page(&state.objects(), &request, PAGE_BUDGET).await {
         Ok(page) => Ok(page),
         Err(VerifyError::Catalog(error)) => Err(error.into()),
-        Err(error @ VerifyError::Cursor) => Err(ApiError::new(
-            StatusCode::BAD_REQUEST,
-            "Invalid",
-            error.to_string(),
-        )),
+        Err(error @ VerifyError::Cursor) => Err(ApiError::invalid(error.to_string())),
     }
 }

@@ -10,7 +10,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_kms::{Envelope, EnvelopeVerifier, KmsError};
 use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, Objects, System};
-use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::names::VersionId;
 use ringfort_tiers::{Adoption, Tiers};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::ObjectKey;
@@ -23,16 +23,14 @@ pub(crate) async fn restore_tiered(
     caller: Caller,
     PostTieredLoad { body: request }: PostTieredLoad,
 ) -> Result<RestoredTiered, ApiError> {
-    let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-    let objects = state.objects();
+    let (name, objects) = (request.bucket.as_str(), state.objects());
     let verifier = state.catalog.kms().verifier();
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = state.catalog.bucket_fresh(&name).await?;
-        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        let bucket = state.catalog.require_bucket(name).await?;
         check_bucket(&bucket, &request.owner)?;
         // Logged first: a request that fails halfway has an effect, too.
         let count = request.keys.len().to_string();
-        caller.changed(&bucket.owner, "RestoreTieredObjects", name.as_str(), &count);
+        caller.changed(&bucket.owner, "RestoreTieredObjects", name, &count);
         let keys = request.keys.iter();
         let work: Vec<_> = keys
             .map(|it| load_saved_key(&objects, &state.tiers, &verifier, &bucket, it).boxed())

@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinReport, PostBackupPin};
 use ringfort_admin_api::figures::moment;
 use ringfort_ring::layout::{DiskEntry, DiskStanding};
@@ -33,7 +32,7 @@ pub(crate) async fn take(
         let why = format!(
             "the store has been pinned since {since}: once that copy has ended, run `ringfort backup unpin`"
         );
-        return Err(ApiError::new(StatusCode::CONFLICT, "Refused", why));
+        return Err(ApiError::refused(why));
     }
     for _ in 0..COMPACTION_ROUNDS {
         let disks = ask(&state, PinRequest::MakeRoom).await?;
@@ -41,7 +40,7 @@ pub(crate) async fn take(
             break;
         }
     }
-    let (at_ms, for_ms) = (state.coordinator.environment().now_ms(), body.for_s * 1000);
+    let (at_ms, for_ms) = (state.now_ms(), body.for_s * 1000);
     caller.changed("", "PinDisks", "", &body.for_s.to_string());
     let disks = ask(&state, PinRequest::Take { at_ms, for_ms }).await?;
     Ok(report(&disks, at_ms, at_ms + for_ms))
@@ -58,7 +57,7 @@ pub(crate) async fn release(
         pins(&disks).filter(|it| !matches!(it.state, PinState::Released | PinState::Dismissed));
     let newest = open.max_by_key(|it| it.at_ms).ok_or_else(|| {
         let why = "no disk that answers is pinned: run `ringfort backup pin` before a copy";
-        ApiError::new(StatusCode::CONFLICT, "Refused", why)
+        ApiError::refused(why)
     })?;
     let mut report = report(&disks, newest.at_ms, newest.until_ms);
     if newest.disks > disks.len() as u64 {

@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::StatusCode;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin_api::backup::{
@@ -33,20 +32,11 @@ pub(crate) async fn layout(
     _: GetBackupLayout,
 ) -> Result<SavedLayout, ApiError> {
     let coordinator = &state.coordinator;
-    let layout = coordinator.layout().ok_or_else(|| {
-        ApiError::new(
-            StatusCode::CONFLICT,
-            "NoLayout",
-            "the cluster has no layout yet",
-        )
-    })?;
-    let bytes = postcard::to_allocvec(&*layout).map_err(|error| {
-        ApiError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "Failed",
-            error.to_string(),
-        )
-    })?;
+    let layout = coordinator
+        .layout()
+        .ok_or_else(|| ApiError::conflict("NoLayout", "the cluster has no layout yet"))?;
+    let bytes =
+        postcard::to_allocvec(&*layout).map_err(|error| ApiError::failed(error.to_string()))?;
     Ok(SavedLayout {
         cluster_id: layout.cluster.to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,12 +1,15 @@
 //! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
 use super::backlog::Backlogs;
-use super::{imports, nodes};
+use super::deadline::{STATUS_TIMEOUT, in_time};
+use super::nodes;
 use crate::{AdminState, scrub};
+use futures_util::future::try_join;
 use ringfort_admin_api::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
+use ringfort_import::Imports;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
@@ -19,12 +22,13 @@ type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
+    let replicator = &state.replicator;
     let (status, damage, links, tiers, site) = tokio::join!(
         Box::pin(gather_nodes(state)),
         crate::damage::for_status(state),
-        crate::replication::for_status(state),
-        crate::tiers::for_status(state),
-        crate::site::for_status(state)
+        in_time(Box::pin(try_join(replicator.links(), replicator.roles()))),
+        in_time(Box::pin(crate::tiers::describe_all(state))),
+        in_time(Box::pin(state.sites.status()))
     );
     let bucket_replication_error = links.as_ref().err().cloned();
     let (bucket_replication, bucket_roles) = links.unwrap_or_default();
@@ -34,7 +38,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
         bucket_replication,
         bucket_roles,
         site_error: site.as_ref().err().cloned(),
-        site: site.unwrap_or_default(),
+        site: site.ok().and_then(|it| it.site),
         tiers_error: tiers.as_ref().err().cloned(),
         tiers: tiers.unwrap_or_default(),
         ..status
@@ -50,6 +54,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {
         Some(layout) => {
+            let imports = Imports(&state.catalog);
             let (
                 replies,
                 scrubs,
@@ -70,9 +75,9 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 nodes::paused_moves(&layout),
                 nodes::features(coordinator, &layout),
                 gateways(coordinator, &layout),
-                crate::feed::for_status(state),
-                imports::for_status(state),
-                crate::clones::for_status(state),
+                state.feeds.search(STATUS_TIMEOUT),
+                in_time(Box::pin(imports.unfinished())),
+                in_time(Box::pin(crate::clones::unfinished(state))),
                 Backlogs::gather(coordinator, &layout),
             );
             let mut status = of_layout(&layout, replies);
