@@ -9,7 +9,6 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::message::{CreateKey, KeyRole};
 use ringfort_admin_api::quota::{AccountInfo, GetAccounts};
-use std::process::ExitCode;
 
 const HEADER: [&str; 6] = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA", "LIMIT"];
 
@@ -37,7 +36,7 @@ pub(crate) struct NameArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
     match command {
         AccountCommand::Create(args) => create(args).await?,
         AccountCommand::List(admin) => {
@@ -55,7 +54,7 @@ pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
         AccountCommand::Limit(args) => rate_limit::run_of_account(&args).await?,
         AccountCommand::Quota(args) => quota::run_of_account(&args).await?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {

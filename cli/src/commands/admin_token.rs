@@ -11,7 +11,6 @@ use ringfort_server::member;
 use ringfort_server::server;
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 /// Whose token, and which.
 #[derive(Args)]
@@ -25,7 +24,7 @@ pub(crate) struct AdminTokenArgs {
 }
 
 /// Replaces the token of a folder.
-pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> {
+pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<(), Failure> {
     let named = whole_folders(&args.data);
     let (homes, missing) = server::all_homes(&named).unwrap_or_default();
     let data = &data_folder(homes.first().or(named.first()))?;
@@ -61,7 +60,7 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> 
          cluster admin-token --data FOLDER --admin-token-file {file}",
         file = file.display()
     );
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! `ringfort audit`: the latest changes in one process's audit log.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_table};
+use crate::commands::output::{Column, moment, print_columns};
 use crate::failure::Failure;
 use clap::Subcommand;
-use ringfort_admin_api::audit::GetAudit;
-use std::process::ExitCode;
+use ringfort_admin_api::audit::{AuditEntry, GetAudit};
 
 /// What to do with the audit log.
 #[derive(Subcommand)]
@@ -15,27 +14,21 @@ pub(crate) enum AuditCommand {
 }
 
 /// Runs the command.
-pub(crate) async fn run(AuditCommand::List(admin): AuditCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(AuditCommand::List(admin): AuditCommand) -> Result<(), Failure> {
     let list = admin.call(GetAudit {}).await?;
     admin.print(list, |list| {
-        let rows = list.entries.into_iter().map(|it| {
-            vec![
-                moment(it.at_ms),
-                it.by,
-                it.account,
-                it.action,
-                it.what,
-                it.code,
-            ]
-        });
-        print_table(
-            &["TIME", "BY", "ACCOUNT", "ACTION", "WHAT", "ERROR"],
-            rows.collect(),
-        );
+        let columns: &[Column<AuditEntry>] = &[
+            ("TIME", |it| moment(it.at_ms)),
+            ("BY", |it| it.by.clone()),
+            ("ACCOUNT", |it| it.account.clone()),
+            ("ACTION", |it| it.action.clone()),
+            ("WHAT", |it| it.what.clone()),
+            ("ERROR", |it| it.code.clone()),
+        ];
+        print_columns(columns, &list.entries);
         anstream::println!(
             "These are this process's changes since {}. The processes' logs have all others.",
             moment(list.since_ms)
         );
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }

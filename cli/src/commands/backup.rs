@@ -172,11 +172,8 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     writer.section(&Section::Layout(of_hex(&about.layout)?))?;
     let mut after = None;
     loop {
-        let page = client
-            .call(PostBackupRegisters {
-                body: PageRequest { after },
-            })
-            .await?;
+        let body = PageRequest { after };
+        let page = client.call(PostBackupRegisters { body }).await?;
         for register in page.registers {
             let record = of_hex(&register.record)?;
             if (register.name.starts_with("key/") || register.name.starts_with(DEFINITIONS_PREFIX))
@@ -213,18 +210,14 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
                 Err(AdminError::Refused { problem, .. }) if problem.code == "NoSuchBucket" => break,
                 page => page?,
             };
-            let objects: Result<Vec<Object>, Failure> = page
-                .objects
-                .into_iter()
-                .map(|object| {
-                    Ok(Object {
-                        state: of_hex(&object.state)?,
-                        key: object.key,
-                        ballot: object.ballot,
-                    })
-                })
-                .collect();
-            let objects = objects?;
+            let mut objects = Vec::new();
+            for object in page.objects {
+                objects.push(Object {
+                    state: of_hex(&object.state)?,
+                    key: object.key,
+                    ballot: object.ballot,
+                });
+            }
             if !objects.is_empty() {
                 writer.section(&Section::Objects(objects))?;
             }

@@ -5,14 +5,15 @@ use crate::commands::bucket_clone::{self, CloneArgs, ClonesCommand};
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::feed::{self, FeedCommand, WatchArgs};
 use crate::commands::lifecycle::{self, LifecycleArgs};
-use crate::commands::output::{moment, print_table, printable};
+use crate::commands::output::{Column, moment, print_columns, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
-use ringfort_admin_api::message::{CreateBucket, DeleteBucket, GetBucket, GetBuckets, PostBucket};
-use std::process::ExitCode;
+use ringfort_admin_api::message::{
+    BucketInfo, CreateBucket, DeleteBucket, GetBucket, GetBuckets, PostBucket,
+};
 
 /// What to do with buckets.
 #[derive(Subcommand)]
@@ -70,22 +71,21 @@ pub(crate) struct InfoArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: BucketCommand) -> Result<(), Failure> {
     match command {
-        BucketCommand::Create(args) => create(args).await?,
-        BucketCommand::List(admin) => list(&admin).await?,
-        BucketCommand::Show(args) => info(&args).await?,
-        BucketCommand::Delete(args) => delete(&args).await?,
-        BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
-        BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
-        BucketCommand::Restore(args) => bucket_restore::run(&args).await?,
-        BucketCommand::Clone(args) => bucket_clone::start(args).await?,
-        BucketCommand::Clones(command) => bucket_clone::run(command).await?,
-        BucketCommand::Feed(command) => feed::run(command).await?,
-        BucketCommand::Watch(args) => feed::watch(&args).await?,
-        BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,
+        BucketCommand::Create(args) => create(args).await,
+        BucketCommand::List(admin) => list(&admin).await,
+        BucketCommand::Show(args) => info(&args).await,
+        BucketCommand::Delete(args) => delete(&args).await,
+        BucketCommand::Lifecycle(args) => lifecycle::run(&args).await,
+        BucketCommand::Quota(args) => quota::run_of_bucket(&args).await,
+        BucketCommand::Restore(args) => bucket_restore::run(&args).await,
+        BucketCommand::Clone(args) => bucket_clone::start(args).await,
+        BucketCommand::Clones(command) => bucket_clone::run(command).await,
+        BucketCommand::Feed(command) => feed::run(command).await,
+        BucketCommand::Watch(args) => feed::watch(&args).await,
+        BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await,
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {
@@ -107,25 +107,16 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin.call(GetBuckets {}).await?;
     admin.print(list, |list| {
-        let rows = list.buckets.into_iter().map(|bucket| {
-            let [objects, size] = usage_in_words(bucket.usage);
-            let quota = quota::in_words(&bucket.quota);
-            let created = moment(bucket.created_ms);
-            let limit = rate_limit::in_words(&bucket.rate_limit);
-            vec![
-                bucket.name,
-                bucket.owner,
-                created,
-                objects,
-                size,
-                quota,
-                limit,
-            ]
-        });
-        let header = [
-            "BUCKET", "ACCOUNT", "CREATED", "OBJECTS", "SIZE", "QUOTA", "LIMIT",
+        let columns: &[Column<BucketInfo>] = &[
+            ("BUCKET", |it| it.name.clone()),
+            ("ACCOUNT", |it| it.owner.clone()),
+            ("CREATED", |it| moment(it.created_ms)),
+            ("OBJECTS", |it| usage_in_words(it.usage)[0].clone()),
+            ("SIZE", |it| usage_in_words(it.usage)[1].clone()),
+            ("QUOTA", |it| quota::in_words(&it.quota)),
+            ("LIMIT", |it| rate_limit::in_words(&it.rate_limit)),
         ];
-        print_table(&header, rows.collect());
+        print_columns(columns, &list.buckets);
     })
 }
 

@@ -1,7 +1,7 @@
 //! `ringfort bucket clone` and `ringfort bucket clones`. A command that waits exits with 1 unless the clone is complete.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_table, printable};
+use crate::commands::output::{Column, moment, print_columns, printable};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{ArgGroup, Args, Subcommand};
@@ -103,18 +103,15 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
             anstream::println!("No clone is unfinished.");
             return;
         }
-        let rows = list.clones.iter().map(|clone| {
-            vec![
-                clone.bucket.clone(),
-                clone.source.clone(),
-                clone.snapshot.clone(),
-                state_in_words(clone.state).to_owned(),
-                clone.progress(),
-                clone.error.clone().unwrap_or_default(),
-            ]
-        });
-        let header = ["BUCKET", "SOURCE", "SNAPSHOT", "STATE", "COPIED", "ERROR"];
-        print_table(&header, rows.collect());
+        let columns: &[Column<CloneInfo>] = &[
+            ("BUCKET", |it| it.bucket.clone()),
+            ("SOURCE", |it| it.source.clone()),
+            ("SNAPSHOT", |it| it.snapshot.clone()),
+            ("STATE", |it| state_in_words(it.state).to_owned()),
+            ("COPIED", |it| it.progress()),
+            ("ERROR", |it| it.error.clone().unwrap_or_default()),
+        ];
+        print_columns(columns, &list.clones);
     })
 }
 

@@ -170,17 +170,18 @@ struct JoinTokenList {
 pub(crate) async fn run(command: ClusterCommand) -> Result<ExitCode, Failure> {
     match command {
         ClusterCommand::Init(args) => init(&args),
-        ClusterCommand::Restore(args) => super::cluster_restore::run(&args),
+        ClusterCommand::Restore(args) => return super::cluster_restore::run(&args),
         ClusterCommand::Token(args) => token(args).await,
         ClusterCommand::AdminToken(args) => replace_token(&args),
         ClusterCommand::RevokeToken(args) => revoke_token(args).await,
         ClusterCommand::RevokeCertificate(args) => revoke_certificate(args).await,
-    }
+    }?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The cluster exists from the moment that the authority's state is written; before, the same command can be repeated,
 /// and afterwards it is refused.
-fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
+fn init(args: &InitArgs) -> Result<(), Failure> {
     check_sizes(args.nodes, args.replicas, args.partitions).map_err(Failure::usage)?;
     if let Some(code) = args.code {
         // The other nodes' disks are not known until they join.
@@ -269,7 +270,7 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     } else {
         print_made(&answer, data);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, Failure> {
@@ -360,7 +361,7 @@ fn keys_of(made: &CreatedCluster, data: &Path, is_terminal: bool) -> String {
     format!("{keys}\n  admin token  {admin_token}\n")
 }
 
-async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
+async fn token(args: TokenArgs) -> Result<(), Failure> {
     let role = match args.role {
         RoleArg::Node => TokenRole::Node,
         RoleArg::Gateway => TokenRole::Gateway,
@@ -372,11 +373,10 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
     };
     let created = args.admin.call(PostToken { body: wanted }).await?;
     args.admin
-        .print(&created, |created| anstream::println!("{}", created.token))?;
-    Ok(ExitCode::SUCCESS)
+        .print(&created, |created| anstream::println!("{}", created.token))
 }
 
-async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
+async fn revoke_token(args: RevokeArgs) -> Result<(), Failure> {
     let token = member::token(args.join.as_deref(), args.join_file.as_deref(), false)?;
     let token = token.ok_or_else(|| Failure::usage("no token: give --join or --join-file"))?;
     let body = RevokeToken {
@@ -384,11 +384,10 @@ async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
     };
     let revoked = args.admin.call(PostTokenRevocation { body }).await?;
     args.admin
-        .print(&revoked, |_| anstream::println!("The token is revoked."))?;
-    Ok(ExitCode::SUCCESS)
+        .print(&revoked, |_| anstream::println!("The token is revoked."))
 }
 
-async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Failure> {
+async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<(), Failure> {
     let id = args.id.trim().to_ascii_lowercase();
     let status = args.admin.call(GetStatus {}).await?;
     let mut changed = Changed {
@@ -409,8 +408,7 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Fai
     }
     args.admin.print(&changed, |_| {
         anstream::println!("The certificate of {id} is revoked.");
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 #[cfg(test)]

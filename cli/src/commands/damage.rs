@@ -1,8 +1,8 @@
 //! `ringfort damage`: the versions that cannot be read. `list` and `check` exit with 1 while any record is open.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, printable};
-use crate::failure::{FAILED, Failure};
+use crate::commands::output::{moment, printable, success_if};
+use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::damage::{
     DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageCheck,
@@ -86,10 +86,7 @@ pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
             "below feature level 4, each process has its own damage log, and forgets it when it restarts"
         );
     }
-    Ok(match is_open && all.count > 0 {
-        true => ExitCode::from(FAILED),
-        false => ExitCode::SUCCESS,
-    })
+    Ok(success_if(!is_open || all.count == 0))
 }
 
 /// All pages as one. Only JSON keeps the versions; text prints them as they arrive.

@@ -3,10 +3,10 @@
 mod folders;
 mod keys;
 
-use crate::commands::output::{bytes, print_json, printable};
+use crate::commands::output::{bytes, print_json, printable, success_if};
 use crate::commands::wait::Progress;
 use crate::commands::wait::display::ProgressDisplay;
-use crate::failure::{FAILED, Failure};
+use crate::failure::Failure;
 use crate::settings::whole_folders;
 use ringfort_extract::report::{self, Line, Status, Summary};
 use ringfort_extract::{Event, ExtractError, ExtractOptions, extract};
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
             anstream::println!("{}", printable(line));
         }
     }
-    Ok(ExitCode::from(if summary.is_complete { 0 } else { FAILED }))
+    Ok(success_if(summary.is_complete))
 }
 
 struct Screen {

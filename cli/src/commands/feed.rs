@@ -1,7 +1,7 @@
 //! `ringfort bucket feed` and `ringfort bucket watch`.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_table, printable, span};
+use crate::commands::output::{Column, moment, print_columns, printable, span, stream_line};
 use crate::commands::wait;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
@@ -12,7 +12,6 @@ use ringfort_admin_api::feed::{
     SubscriptionInfo,
 };
 use ringfort_s3::time::iso8601;
-use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
 
 /// What to do with a feed.
@@ -125,33 +124,22 @@ pub(crate) fn print_subscriptions(subscriptions: &[SubscriptionInfo]) {
     if subscriptions.is_empty() {
         return;
     }
-    let rows = subscriptions.iter().map(|it| {
-        vec![
-            it.name.clone(),
-            it.bucket.clone(),
-            match it.delivered_before_ms {
-                0 => "unknown".to_owned(),
-                time_ms => moment(time_ms),
-            },
-            span(it.lag_ms / 1_000),
-            it.last_gap_ms.map_or(it.gaps.to_string(), |last_ms| {
-                format!("{}, last {}", it.gaps, moment(last_ms))
-            }),
-            it.last_error.clone().unwrap_or_default(),
-        ]
-    });
+    let columns: &[Column<SubscriptionInfo>] = &[
+        ("SUBSCRIPTION", |it| it.name.clone()),
+        ("BUCKET", |it| it.bucket.clone()),
+        ("HAS ALL BEFORE", |it| match it.delivered_before_ms {
+            0 => "unknown".to_owned(),
+            time_ms => moment(time_ms),
+        }),
+        ("LAG", |it| span(it.lag_ms / 1_000)),
+        ("GAPS", |it| match it.last_gap_ms {
+            Some(last_ms) => format!("{}, last {}", it.gaps, moment(last_ms)),
+            None => it.gaps.to_string(),
+        }),
+        ("ERROR", |it| it.last_error.clone().unwrap_or_default()),
+    ];
     anstream::println!();
-    print_table(
-        &[
-            "SUBSCRIPTION",
-            "BUCKET",
-            "HAS ALL BEFORE",
-            "LAG",
-            "GAPS",
-            "ERROR",
-        ],
-        rows.collect(),
-    );
+    print_columns(columns, subscriptions);
 }
 
 /// Runs `bucket watch`. Once it has begun, it waits out outages, and fails rather than skip an event.
@@ -170,9 +158,8 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
     loop {
         let prefix = args.prefix.as_deref().unwrap_or_default();
         for event in page.events.iter().filter(|it| it.key.starts_with(prefix)) {
-            match writeln!(std::io::stdout(), "{}", line(event, args.admin.json)?) {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
-                written => written.map_err(Failure::failed)?,
+            if !stream_line(&line(event, args.admin.json)?)? {
+                return Ok(());
             }
             left -= 1;
             if left == 0 {

@@ -2,15 +2,13 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_restore::parse_time;
-use crate::commands::output::{moment, printable};
+use crate::commands::output::{moment, printable, stream_line};
 use crate::commands::quota;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use clap::Args;
 use ringfort_admin_api::search::{FoundObject, PostSearch, SearchRequest, WantedTag};
 use ringfort_wire::environment::Environment;
-use std::io::{ErrorKind, Write as _};
-use std::process::ExitCode;
 
 #[derive(Args)]
 pub(crate) struct FindArgs {
@@ -45,7 +43,7 @@ pub(crate) struct FindArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(args: FindArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: FindArgs) -> Result<(), Failure> {
     let place = args.place.strip_prefix("s3://").unwrap_or(&args.place);
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     if bucket.is_empty() {
@@ -71,11 +69,8 @@ pub(crate) async fn run(args: FindArgs) -> Result<ExitCode, Failure> {
         let page = args.admin.call(PostSearch { name, body }).await?;
         for object in &page.objects {
             let line = line(object, args.admin.json, args.long)?;
-            match writeln!(std::io::stdout(), "{line}") {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => {
-                    return Ok(ExitCode::SUCCESS);
-                }
-                written => written.map_err(Failure::failed)?,
+            if !stream_line(&line)? {
+                return Ok(());
             }
         }
         withheld += page.withheld;
@@ -85,7 +80,7 @@ pub(crate) async fn run(args: FindArgs) -> Result<ExitCode, Failure> {
         }
     }
     match withheld {
-        0 => Ok(ExitCode::SUCCESS),
+        0 => Ok(()),
         _ => Err(Failure::failed(format!(
             "the result may be incomplete: you lack s3:GetObjectTagging for {withheld} of the objects"
         ))),

@@ -12,7 +12,6 @@ use ringfort_admin_api::identity::{
 use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
 use std::path::Path;
-use std::process::ExitCode;
 
 const USER_HEADER: [&str; 6] = [
     "USER",
@@ -99,7 +98,7 @@ impl AccountArgs {
 }
 
 /// Runs `ringfort user`.
-pub(crate) async fn run_user(command: UserCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run_user(command: UserCommand) -> Result<(), Failure> {
     match command {
         UserCommand::Create(NameArgs { name, account }) => {
             change(&account, &IdentityChange::CreateUser { name }).await
@@ -122,14 +121,13 @@ pub(crate) async fn run_user(command: UserCommand) -> Result<ExitCode, Failure> 
         UserCommand::Show(NameArgs { name, account }) => {
             let users = account.list().await?.users;
             let user = find(&users, &name).ok_or_else(|| missing("user", &name))?;
-            print_record(account.admin.json, user, &USER_HEADER, &user_row(user))?;
-            Ok(ExitCode::SUCCESS)
+            print_record(account.admin.json, user, &USER_HEADER, &user_row(user))
         }
     }
 }
 
 /// Runs `ringfort group`.
-pub(crate) async fn run_group(command: GroupCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run_group(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Create(NameArgs { name, account }) => {
             change(&account, &IdentityChange::CreateGroup { name }).await
@@ -163,8 +161,7 @@ pub(crate) async fn run_group(command: GroupCommand) -> Result<ExitCode, Failure
                 &shown,
                 &GROUP_HEADER,
                 &group_row(group, &users),
-            )?;
-            Ok(ExitCode::SUCCESS)
+            )
         }
     }
 }
@@ -179,11 +176,10 @@ pub(super) fn print_all(
     all: &[IdentityInfo],
     header: &[&str],
     row: impl Fn(&IdentityInfo) -> Vec<String>,
-) -> Result<ExitCode, Failure> {
+) -> Result<(), Failure> {
     admin.print(all, |all| {
         print_table(header, all.iter().map(row).collect());
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 fn user_row(user: &IdentityInfo) -> Vec<String> {
@@ -234,10 +230,7 @@ fn policies(identity: &IdentityInfo) -> Vec<&str> {
 }
 
 /// Makes a change and says so.
-pub(crate) async fn change(
-    account: &AccountArgs,
-    change: &IdentityChange,
-) -> Result<ExitCode, Failure> {
+pub(crate) async fn change(account: &AccountArgs, change: &IdentityChange) -> Result<(), Failure> {
     let client = account.admin.client()?;
     let body = change.clone();
     let changed = client
@@ -259,8 +252,7 @@ pub(crate) async fn change(
     })?;
     account.admin.print(&changed, |changed| {
         anstream::println!("{}", printable(&changed.done));
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// A policy from a file.

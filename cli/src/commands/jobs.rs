@@ -5,7 +5,6 @@ use crate::commands::output::{bytes, print_table, printable, span};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::jobs::{GetJobs, JobInfo, JobProgress};
-use std::process::ExitCode;
 
 /// Which jobs to show.
 #[derive(Args)]
@@ -18,7 +17,7 @@ pub(crate) struct JobsArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: JobsArgs) -> Result<(), Failure> {
     let mut list = args.admin.call(GetJobs {}).await?;
     for process in &mut list.processes {
         process
@@ -48,8 +47,7 @@ pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
                 anstream::println!("{}", printable(&line));
             }
         }
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 fn row(process: &str, job: &JobInfo) -> Vec<String> {

@@ -1,7 +1,9 @@
 //! `ringfort key`: access keys and their rights.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{missing, moment, print_record, print_table, printable};
+use crate::commands::output::{
+    missing, moment, print_record, print_table, print_warnings, printable,
+};
 use crate::commands::policy::read_identity_policy;
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
@@ -15,7 +17,6 @@ use ringfort_admin_api::message::{
 };
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 const HEADER: [&str; 8] = [
     "ACCESS KEY",
@@ -116,18 +117,17 @@ enum RoleArg {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: KeyCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: KeyCommand) -> Result<(), Failure> {
     match command {
-        KeyCommand::Create(args) => create(args).await?,
-        KeyCommand::List(admin) => list(&admin).await?,
-        KeyCommand::Show(args) => show(&args).await?,
-        KeyCommand::Limit(args) => rate_limit::run_of_key(&args).await?,
-        KeyCommand::Rotate(args) => rotate(args).await?,
-        KeyCommand::Disable(args) => set_active(&args, false).await?,
-        KeyCommand::Enable(args) => set_active(&args, true).await?,
-        KeyCommand::Delete(args) => delete(&args).await?,
+        KeyCommand::Create(args) => create(args).await,
+        KeyCommand::List(admin) => list(&admin).await,
+        KeyCommand::Show(args) => show(&args).await,
+        KeyCommand::Limit(args) => rate_limit::run_of_key(&args).await,
+        KeyCommand::Rotate(args) => rotate(args).await,
+        KeyCommand::Disable(args) => set_active(&args, false).await,
+        KeyCommand::Enable(args) => set_active(&args, true).await,
+        KeyCommand::Delete(args) => delete(&args).await,
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {
@@ -200,9 +200,7 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
             "If a set-up file has the old secret, change it there too: applying it would bring that secret back."
         );
     })?;
-    for warning in &key.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
-    }
+    print_warnings(&key.warnings);
     // The secret has changed, so a profile that cannot be read or written does not fail the command.
     let warn = |failure: Failure| {
         anstream::eprintln!("warning: a profile may still have the old secret: {failure}")

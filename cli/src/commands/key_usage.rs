@@ -1,13 +1,12 @@
 //! `ringfort kms usage`: which objects and uploads still need each generation of each key. It prints all counts or none.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, print_table};
+use crate::commands::output::{Column, bytes, print_columns, print_json};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;
 use ringfort_admin_api::key_usage::{KeyUsage, KeyUsageRequest, PostKeyUsage};
-use std::process::ExitCode;
 
 /// What to count.
 #[derive(Args)]
@@ -20,7 +19,7 @@ pub(crate) struct KeyUsageArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: KeyUsageArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
     let mut request = KeyUsageRequest {
         bucket: args.bucket,
@@ -44,21 +43,28 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
     let mut usage = all.usage;
     usage.sort_by_key(|it| (it.is_encrypted, it.key.clone(), it.generation));
     if args.admin.json {
-        print_json(&serde_json::json!({ "usage": usage }))?;
-        return Ok(ExitCode::SUCCESS);
+        return print_json(&serde_json::json!({ "usage": usage }));
     }
-    print_table(
-        &[
-            "KEY",
-            "GENERATION",
-            "FINGERPRINT",
-            "BUCKET",
-            "VERSIONS",
-            "SIZE",
-            "OPEN UPLOADS",
-        ],
-        usage.iter().map(row).collect(),
-    );
+    let columns: &[Column<KeyUsage>] = &[
+        ("KEY", |it| match &it.key {
+            Some(key) => key.clone(),
+            None if it.is_encrypted => "(SSE-C)".to_owned(),
+            None => "(unencrypted)".to_owned(),
+        }),
+        ("GENERATION", |it| match it.generation {
+            Some(number) if it.is_current == Some(false) => format!("{number} (old)"),
+            Some(number) => number.to_string(),
+            None => "-".to_owned(),
+        }),
+        ("FINGERPRINT", |it| {
+            it.fingerprint.as_deref().unwrap_or("-").to_owned()
+        }),
+        ("BUCKET", |it| it.bucket.clone()),
+        ("VERSIONS", |it| it.versions.to_string()),
+        ("SIZE", |it| bytes(it.bytes)),
+        ("OPEN UPLOADS", |it| it.uploads.to_string()),
+    ];
+    print_columns(columns, &usage);
     if usage.iter().any(|it| it.is_current == Some(false)) {
         anstream::println!(
             "`ringfort rewrite rewrap` moves versions off old generations; open uploads must be completed first"
@@ -70,29 +76,5 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
     anstream::println!(
         "not counted: credentials, which `ringfort kms list` shows, and tiered objects in earlier metadata backups"
     );
-    Ok(ExitCode::SUCCESS)
-}
-
-fn row(usage: &KeyUsage) -> Vec<String> {
-    let keyless = if usage.is_encrypted {
-        "(SSE-C)"
-    } else {
-        "(unencrypted)"
-    };
-    let age = if usage.is_current == Some(false) {
-        " (old)"
-    } else {
-        ""
-    };
-    vec![
-        usage.key.as_deref().unwrap_or(keyless).to_owned(),
-        usage
-            .generation
-            .map_or_else(|| "-".to_owned(), |number| format!("{number}{age}")),
-        usage.fingerprint.as_deref().unwrap_or("-").to_owned(),
-        usage.bucket.clone(),
-        usage.versions.to_string(),
-        bytes(usage.bytes),
-        usage.uploads.to_string(),
-    ]
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::key_usage::{self, KeyUsageArgs};
-use crate::commands::output::{moment, print_table, printable};
+use crate::commands::output::{Column, moment, print_columns, print_warnings, printable};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
@@ -16,7 +16,6 @@ use ringfort_kms::KeyFile;
 use ringfort_server::settings::kms::read_keys;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 /// What to do with keys.
 #[derive(Subcommand)]
@@ -111,18 +110,17 @@ pub(crate) struct ImportArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: KmsCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: KmsCommand) -> Result<(), Failure> {
     match command {
-        KmsCommand::List(admin) => list(&admin, None).await?,
-        KmsCommand::Show { name, admin } => list(&admin, Some(&name)).await?,
-        KmsCommand::Create(args) => create(args).await?,
-        KmsCommand::Rotate(args) => rotate(args).await?,
-        KmsCommand::Usage(args) => return key_usage::run(args).await,
-        KmsCommand::Retire(args) => retire(args).await?,
-        KmsCommand::Export(args) => export(args).await?,
-        KmsCommand::Import(args) => import(args).await?,
+        KmsCommand::List(admin) => list(&admin, None).await,
+        KmsCommand::Show { name, admin } => list(&admin, Some(&name)).await,
+        KmsCommand::Create(args) => create(args).await,
+        KmsCommand::Rotate(args) => rotate(args).await,
+        KmsCommand::Usage(args) => key_usage::run(args).await,
+        KmsCommand::Retire(args) => retire(args).await,
+        KmsCommand::Export(args) => export(args).await,
+        KmsCommand::Import(args) => import(args).await,
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn source(text: &str) -> Result<KmsSource, &'static str> {
@@ -142,16 +140,16 @@ async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
         }
     }
     admin.print(&list, |list| {
-        let header = [
-            "NAME",
-            "GENERATION",
-            "SOURCE",
-            "FINGERPRINT",
-            "CREATED",
-            "CREDENTIALS",
-            "STATE",
+        let columns: &[Column<KmsKeyStatus>] = &[
+            ("NAME", |it| it.key.name.clone()),
+            ("GENERATION", |it| it.key.generation.to_string()),
+            ("SOURCE", |it| source_of(&it.key)),
+            ("FINGERPRINT", |it| it.key.fingerprint.clone()),
+            ("CREATED", |it| moment(it.created_ms)),
+            ("CREDENTIALS", |it| it.credentials.to_string()),
+            ("STATE", state_of),
         ];
-        print_table(&header, list.keys.iter().map(row).collect());
+        print_columns(columns, &list.keys);
         let needed = list.keys.iter().filter(|it| !it.is_retired);
         let errors: BTreeSet<&String> = needed.flat_map(|it| &it.error).collect();
         for error in errors {
@@ -176,7 +174,7 @@ async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
     })
 }
 
-fn row(status: &KmsKeyStatus) -> Vec<String> {
+fn state_of(status: &KmsKeyStatus) -> String {
     let mut state = vec![if status.is_current {
         "current"
     } else {
@@ -190,15 +188,7 @@ fn row(status: &KmsKeyStatus) -> Vec<String> {
     } else if status.key.source == KmsSource::BuiltIn && !status.is_exported {
         state.push("not exported");
     }
-    vec![
-        status.key.name.clone(),
-        status.key.generation.to_string(),
-        source_of(&status.key),
-        status.key.fingerprint.clone(),
-        moment(status.created_ms),
-        status.credentials.to_string(),
-        state.join(", "),
-    ]
+    state.join(", ")
 }
 
 fn source_of(key: &KmsKeyVersion) -> String {
@@ -209,16 +199,11 @@ fn source_of(key: &KmsKeyVersion) -> String {
     }
 }
 
-async fn create(
-    CreateArgs {
-        name,
-        source,
-        admin,
-    }: CreateArgs,
-) -> Result<(), Failure> {
-    let wanted = CreateKmsKey { name, source };
-    let key = admin.call(PostKmsKey { body: wanted }).await?;
-    admin.print(&key, print_new)
+async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let (name, source) = (args.name, args.source);
+    let body = CreateKmsKey { name, source };
+    let key = args.admin.call(PostKmsKey { body }).await?;
+    args.admin.print(&key, print_new)
 }
 
 async fn rotate(args: RotateArgs) -> Result<(), Failure> {
@@ -228,15 +213,9 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
         force: args.force,
         skip_gateway_check: args.skip_gateway_check,
     };
-    let rotation = args
-        .admin
-        .call(PostKmsRotation {
-            body: wanted.clone(),
-        })
-        .await?;
-    for warning in &rotation.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
-    }
+    let body = wanted.clone();
+    let rotation = args.admin.call(PostKmsRotation { body }).await?;
+    print_warnings(&rotation.warnings);
     args.admin
         .print(&rotation, |it| print_rotation(it, &wanted))
 }
@@ -329,11 +308,8 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
             .map(|(_, key)| key.fingerprint().to_string())
             .collect(),
     };
-    admin
-        .call(PostKmsExported {
-            body: saved.clone(),
-        })
-        .await?;
+    let body = saved.clone();
+    admin.call(PostKmsExported { body }).await?;
     admin.print(&saved, |_| {
         anstream::println!("generations exported: {}", keys.len());
         anstream::println!(

@@ -9,7 +9,7 @@ pub(super) mod table;
 mod values;
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::print_json;
+use crate::commands::output::{print_json, prompt};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
@@ -20,8 +20,7 @@ use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::layout::{Changed, GetLayout};
 use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_admin_api::moves::MoveGoal;
-use std::io::{BufRead, IsTerminal, Write};
-use std::process::ExitCode;
+use std::io::IsTerminal;
 use std::time::Duration;
 use table::{print_layout, print_plan};
 use values::{Class, Size, Weight, Zone};
@@ -246,7 +245,7 @@ async fn complete(
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: LayoutCommand) -> Result<(), Failure> {
     match command {
         LayoutCommand::Show(admin) => show(&admin).await?,
         LayoutCommand::Plan(args) => plan(&args).await?,
@@ -264,7 +263,7 @@ pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
             change(&admin, &only(WantedChange::Abort), said).await?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn only(change: WantedChange) -> ChangeRequest {
@@ -350,15 +349,8 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
 
 /// Asks on the terminal. Anything but yes is no.
 pub(super) fn is_agreed() -> Result<bool, Failure> {
-    anstream::print!("\nMake this change? [y/N] ");
-    std::io::stdout().flush().map_err(Failure::failed)?;
-    let mut answer = String::new();
-    let mut input = std::io::stdin().lock();
-    input.read_line(&mut answer).map_err(Failure::failed)?;
-    Ok(matches!(
-        answer.trim().to_ascii_lowercase().as_str(),
-        "y" | "yes"
-    ))
+    let answer = prompt("Make this change? [y/N]")?.to_ascii_lowercase();
+    Ok(matches!(answer.as_str(), "y" | "yes"))
 }
 
 /// Makes a change, and says so.

@@ -1,7 +1,7 @@
 //! `ringfort bucket lifecycle`: a bucket's rules, and what they will remove.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, moment, print_table};
+use crate::commands::output::{Column, bytes, moment, print_columns};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::lifecycle::{
@@ -74,24 +74,19 @@ fn print_rules(bucket: &str, rules: &LifecycleRules) {
         anstream::println!("{bucket} has no lifecycle rules");
         return;
     }
-    let rows = rules.rules.iter().map(|rule| {
-        let status = if rule.is_enabled {
-            "enabled"
-        } else {
-            "disabled"
-        };
-        vec![
-            rule.id.clone(),
-            status.to_owned(),
-            scope_of(rule),
-            effect_of(rule),
-            Vec::from_iter(rule.transitions.iter().map(describe_transition)).join(", "),
-        ]
-    });
-    print_table(
-        &["RULE", "STATUS", "FOR", "DELETES", "MOVES"],
-        rows.collect(),
-    );
+    let columns: &[Column<LifecycleRule>] = &[
+        ("RULE", |it| it.id.clone()),
+        ("STATUS", |it| match it.is_enabled {
+            true => "enabled".to_owned(),
+            false => "disabled".to_owned(),
+        }),
+        ("FOR", scope_of),
+        ("DELETES", effect_of),
+        ("MOVES", |it| {
+            Vec::from_iter(it.transitions.iter().map(describe_transition)).join(", ")
+        }),
+    ];
+    print_columns(columns, &rules.rules);
 }
 
 fn print_preview(bucket: &str, preview: &Preview) {
@@ -101,16 +96,14 @@ fn print_preview(bucket: &str, preview: &Preview) {
         );
         return;
     }
-    let rows = preview.groups.iter().map(|group| {
-        vec![
-            group.at_ms.map_or("next run".to_owned(), moment),
-            group.rule.clone(),
-            group.what.replace('-', " "),
-            group.count.to_string(),
-            bytes(group.bytes),
-        ]
-    });
-    print_table(&["WHEN", "RULE", "WHAT", "COUNT", "SIZE"], rows.collect());
+    let columns: &[Column<PreviewGroup>] = &[
+        ("WHEN", |it| it.at_ms.map_or("next run".to_owned(), moment)),
+        ("RULE", |it| it.rule.clone()),
+        ("WHAT", |it| it.what.replace('-', " ")),
+        ("COUNT", |it| it.count.to_string()),
+        ("SIZE", |it| bytes(it.bytes)),
+    ];
+    print_columns(columns, &preview.groups);
 }
 
 /// Which objects a rule is for.

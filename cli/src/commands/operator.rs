@@ -13,7 +13,6 @@ use ringfort_admin_api::message::{CreateKey, CreatedKey, GetKeys, KeyRole, PostK
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
-use std::process::ExitCode;
 
 /// The inline policy that holds an operator's rights.
 const POLICY_NAME: &str = "operator";
@@ -63,14 +62,13 @@ pub(crate) struct AddArgs {
 }
 
 /// Runs `ringfort operator`.
-pub(crate) async fn run(command: OperatorCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: OperatorCommand) -> Result<(), Failure> {
     let (admin, change) = match command {
         OperatorCommand::Create(args) => return add(args).await,
         OperatorCommand::List(admin) => return list(&admin).await,
         OperatorCommand::Show(NameArgs { name, admin }) => {
             let operator = find(&admin, &name).await?;
-            print_record(admin.json, &operator, &HEADER, &row(&operator))?;
-            return Ok(ExitCode::SUCCESS);
+            return print_record(admin.json, &operator, &HEADER, &row(&operator));
         }
         OperatorCommand::Set(args) => {
             let user = find(&args.admin, &args.name).await?.name;
@@ -96,9 +94,9 @@ fn operators(admin: &AdminArgs) -> AccountArgs {
     }
 }
 
-async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let users = operators(admin).list().await?.users;
-    let code = identity::print_all(admin, &users, &HEADER, row)?;
+    identity::print_all(admin, &users, &HEADER, row)?;
     if !admin.json {
         let keys = admin.call(GetKeys {}).await?.keys;
         for key in keys.iter().filter(|it| it.is_operator) {
@@ -106,7 +104,7 @@ async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
             anstream::println!("The key {id} also has every right.");
         }
     }
-    Ok(code)
+    Ok(())
 }
 
 async fn find(admin: &AdminArgs, name: &str) -> Result<IdentityInfo, Failure> {
@@ -135,15 +133,14 @@ fn set_rights(user: String, rights: &[&str]) -> IdentityChange {
     }
 }
 
-async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
+async fn add(args: AddArgs) -> Result<(), Failure> {
     let (rights, name) = (args.rights(), args.name);
     let key = grant(&args.admin.client()?, &name, &rights).await?;
     let (id, secret) = key.map(|key| (key.access_key, key.secret_key)).unzip();
     if args.admin.json {
-        print_json(
+        return print_json(
             &json!({ "name": name, "rights": rights, "access_key": id, "secret_key": secret }),
-        )?;
-        return Ok(ExitCode::SUCCESS);
+        );
     }
     anstream::println!("operator    {name}\nrights      {}", rights.join(", "));
     if let Some((id, secret)) = id.zip(secret) {
@@ -152,7 +149,7 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
              The secret is shown only now. Sign in to the console with it, or use ACCESS_KEY:SECRET_KEY as the admin token."
         );
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Returns a new key unless the operator has one. Repeating the call finishes an interrupted one.
@@ -161,17 +158,11 @@ async fn grant(
     name: &str,
     rights: &[&str],
 ) -> Result<Option<CreatedKey>, AdminError> {
-    let users = client
-        .call(GetIdentities {
-            account: OPERATORS_ACCOUNT.to_owned(),
-        })
-        .await?
-        .users;
+    let account = OPERATORS_ACCOUNT.to_owned();
+    let users = client.call(GetIdentities { account }).await?.users;
     let change = |body| {
-        client.call(PostIdentityChange {
-            account: OPERATORS_ACCOUNT.to_owned(),
-            body,
-        })
+        let account = OPERATORS_ACCOUNT.to_owned();
+        client.call(PostIdentityChange { account, body })
     };
     let existing = identity::find(&users, name);
     if existing.is_none() {

@@ -1,11 +1,13 @@
 //! What commands print: JSON, tables, and text that is safe for a terminal.
 
-use crate::failure::Failure;
+use crate::failure::{FAILED, Failure};
 use comfy_table::{ContentArrangement, Table, presets};
 pub(crate) use ringfort_admin_api::figures::{bytes, moment, span};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::io::{ErrorKind, Write};
+use std::process::ExitCode;
 
 /// Answers in JSON.
 pub(crate) fn print_json<T: Serialize>(value: &T) -> Result<(), Failure> {
@@ -24,6 +26,45 @@ pub(crate) fn printable_json(json: &str) -> String {
 /// Answers as a table.
 pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>) {
     anstream::println!("{}", table(header, &rows));
+}
+
+/// A table's heading, and how an item fills the cell below it.
+pub(crate) type Column<T> = (&'static str, fn(&T) -> String);
+
+/// Answers as a table with a row for each item.
+pub(crate) fn print_columns<T>(columns: &[Column<T>], items: &[T]) {
+    let header = Vec::from_iter(columns.iter().map(|(heading, _)| *heading));
+    let row = |item: &T| Vec::from_iter(columns.iter().map(|(_, cell)| cell(item)));
+    print_table(&header, items.iter().map(row).collect());
+}
+
+/// Prints one line of many. Returns false if the reader has gone, as `head` does.
+pub(crate) fn stream_line(line: &str) -> Result<bool, Failure> {
+    match writeln!(std::io::stdout(), "{line}") {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        written => written.map(|()| true).map_err(Failure::failed),
+    }
+}
+
+/// Prints warnings to standard error.
+pub(crate) fn print_warnings(warnings: impl IntoIterator<Item = impl AsRef<str>>) {
+    for warning in warnings {
+        anstream::eprintln!("warning: {}", printable(warning.as_ref()));
+    }
+}
+
+/// Asks a question, and returns the trimmed answer.
+pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
+    anstream::print!("\n{question} ");
+    std::io::stdout().flush().map_err(Failure::failed)?;
+    let (input, mut answer) = (std::io::stdin(), String::new());
+    input.read_line(&mut answer).map_err(Failure::failed)?;
+    Ok(answer.trim().to_owned())
+}
+
+/// The exit code of a command that has printed its outcome.
+pub(crate) fn success_if(is_well: bool) -> ExitCode {
+    ExitCode::from(if is_well { 0 } else { FAILED })
 }
 
 /// Answers with one item: in JSON, or as its row of a table, turned on its side.

@@ -9,7 +9,6 @@ use ringfort_admin_api::identity::{Holder, IdentityChange};
 use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, Explanation, PostExplain};
 use ringfort_policy::Policy;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 const EXAMPLE: &str = r#"To let the user ann use only the bucket photos, save this as photos.json:
     {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*",
@@ -102,29 +101,28 @@ fn read_condition(text: &str) -> Result<(String, String), String> {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
-    let args = match command {
-        PolicyCommand::Explain(args) => args,
-        PolicyCommand::Create(args) => return create(args).await,
-        PolicyCommand::Set(args) => return set(args).await,
-        PolicyCommand::List(account) => return list(&account).await,
-        PolicyCommand::Show(args) => return show(&args).await,
+pub(crate) async fn run(command: PolicyCommand) -> Result<(), Failure> {
+    match command {
+        PolicyCommand::Explain(args) => explain(args).await,
+        PolicyCommand::Create(args) => create(args).await,
+        PolicyCommand::Set(args) => set(args).await,
+        PolicyCommand::List(account) => list(&account).await,
+        PolicyCommand::Show(args) => show(&args).await,
         PolicyCommand::Delete(NameArgs { name, account }) => {
-            return change(&account, &IdentityChange::DeletePolicy { name }).await;
+            change(&account, &IdentityChange::DeletePolicy { name }).await
         }
         PolicyCommand::Attach(args) => {
             let (policy, to) = (args.name.clone(), args.holder());
-            return change(&args.account, &IdentityChange::Attach { policy, to }).await;
+            change(&args.account, &IdentityChange::Attach { policy, to }).await
         }
         PolicyCommand::Detach(args) => {
             let (policy, from) = (args.name.clone(), args.holder());
-            return change(&args.account, &IdentityChange::Detach { policy, from }).await;
+            change(&args.account, &IdentityChange::Detach { policy, from }).await
         }
-    };
-    explain(args).await
+    }
 }
 
-async fn create(args: SetArgs) -> Result<ExitCode, Failure> {
+async fn create(args: SetArgs) -> Result<(), Failure> {
     let policies = args.account.list().await?.policies;
     if policies
         .iter()
@@ -138,15 +136,9 @@ async fn create(args: SetArgs) -> Result<ExitCode, Failure> {
     set(args).await
 }
 
-async fn set(
-    SetArgs {
-        name,
-        file,
-        account,
-    }: SetArgs,
-) -> Result<ExitCode, Failure> {
-    let document = read_identity_policy(&file)?;
-    change(&account, &IdentityChange::SetPolicy { name, document }).await
+async fn set(args: SetArgs) -> Result<(), Failure> {
+    let (name, document) = (args.name, read_identity_policy(&args.file)?);
+    change(&args.account, &IdentityChange::SetPolicy { name, document }).await
 }
 
 /// Reads the policy of a user, a role or a key from a file, and warns of actions without effect. The gateway reports errors.
@@ -160,11 +152,10 @@ pub(crate) fn read_identity_policy(path: &Path) -> Result<String, Failure> {
     Ok(document)
 }
 
-async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
+async fn list(account: &AccountArgs) -> Result<(), Failure> {
     let listed = account.list().await?;
     if account.admin.json {
-        print_json(&listed.policies)?;
-        return Ok(ExitCode::SUCCESS);
+        return print_json(&listed.policies);
     }
     let rows = listed.policies.into_iter().map(|policy| {
         let has = |held: &[String]| held.contains(&policy.name);
@@ -175,10 +166,10 @@ async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
         vec![policy.name.clone(), names.join(", "), changed]
     });
     print_table(&["POLICY", "ATTACHED TO", "CHANGED"], rows.collect());
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-async fn show(args: &NameArgs) -> Result<ExitCode, Failure> {
+async fn show(args: &NameArgs) -> Result<(), Failure> {
     let listed = args.account.list().await?;
     let found = listed
         .policies
@@ -188,11 +179,10 @@ async fn show(args: &NameArgs) -> Result<ExitCode, Failure> {
         .ok_or_else(|| Failure::failed(format!("there is no policy {}", printable(&args.name))))?;
     args.account
         .admin
-        .print(&policy, |policy| anstream::println!("{}", policy.document))?;
-    Ok(ExitCode::SUCCESS)
+        .print(&policy, |policy| anstream::println!("{}", policy.document))
 }
 
-async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
+async fn explain(args: ExplainArgs) -> Result<(), Failure> {
     let (bucket, key) = match args.target.split_once('/') {
         Some((bucket, key)) if !key.is_empty() => (bucket, Some(key.to_owned())),
         _ => (args.target.trim_end_matches('/'), None),
@@ -206,8 +196,7 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
     };
     let name = bucket.to_owned();
     let explained = args.admin.call(PostExplain { name, body }).await?;
-    args.admin.print(explained, print_explanation)?;
-    Ok(ExitCode::SUCCESS)
+    args.admin.print(explained, print_explanation)
 }
 
 fn print_explanation(explained: Explanation) {

@@ -1,5 +1,6 @@
 //! `ringfort ready`: a health check that needs no token.
 
+use crate::commands::output::success_if;
 use crate::failure::Failure;
 use crate::settings::whole_folders;
 use clap::Args;
@@ -41,9 +42,5 @@ pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
         .await;
     let answer = answer.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
     anstream::println!("{}", String::from_utf8_lossy(answer.body()).trim_end());
-    Ok(if answer.status().is_success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(success_if(answer.status().is_success()))
 }

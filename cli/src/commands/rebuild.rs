@@ -4,13 +4,13 @@
 //! by it: the index says nothing that the segments do not. If a segment file is gone, the disk gives up its identity, and
 //! its partitions are copied to it again when the node runs.
 
-use crate::commands::output::{print_json, print_table};
+use crate::commands::output::{Column, print_columns, print_json};
 use crate::failure::Failure;
 use crate::folder;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
 use ringfort_engine::disk::os::OsDisk;
-use ringfort_engine::{Engine, EngineOptions, EngineStats, RecoveryReport};
+use ringfort_engine::{Engine, EngineOptions, RecoveryReport};
 use ringfort_server::node;
 use ringfort_wire::blocking::spawn_blocking;
 use serde::Serialize;
@@ -68,29 +68,17 @@ pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
         print_json(&rebuilt)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let header = [
-        "DISK",
-        "FOLDER",
-        "ROWS",
-        "CHUNKS",
-        "RECORDS READ",
-        "DAMAGED",
-        "MISSING FILES",
-        "LOST PARTITIONS",
+    let columns: &[Column<RebuiltDisk>] = &[
+        ("DISK", |it| it.disk.clone()),
+        ("FOLDER", |it| it.folder.display().to_string()),
+        ("ROWS", |it| it.rows.to_string()),
+        ("CHUNKS", |it| it.chunks.to_string()),
+        ("RECORDS READ", |it| it.records_read.to_string()),
+        ("DAMAGED", |it| it.rotten.to_string()),
+        ("MISSING FILES", |it| it.missing_segments.to_string()),
+        ("LOST PARTITIONS", |it| it.lost_partitions.to_string()),
     ];
-    let rows = rebuilt.into_iter().map(|it| {
-        vec![
-            it.disk,
-            it.folder.display().to_string(),
-            it.rows.to_string(),
-            it.chunks.to_string(),
-            it.records_read.to_string(),
-            it.rotten.to_string(),
-            it.missing_segments.to_string(),
-            it.lost_partitions.to_string(),
-        ]
-    });
-    print_table(&header, rows.collect());
+    print_columns(columns, &rebuilt);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -102,17 +90,12 @@ fn rebuild(folder: &Path) -> Result<(Engine, RecoveryReport), Failure> {
 }
 
 fn in_figures(engine: &Engine, folder: PathBuf, report: &RecoveryReport) -> RebuiltDisk {
-    let EngineStats {
-        rows,
-        parts,
-        chunks,
-        ..
-    } = engine.stats();
+    let stats = engine.stats();
     RebuiltDisk {
         disk: engine.disk_id().to_string(),
         folder,
-        rows: rows + parts,
-        chunks,
+        rows: stats.rows + stats.parts,
+        chunks: stats.chunks,
         records_read: report.records_replayed,
         rotten: report.rot.len(),
         missing_segments: report.missing_segments.len(),

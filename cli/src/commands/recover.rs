@@ -3,7 +3,7 @@
 //! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, printable};
+use crate::commands::output::{moment, printable, prompt};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::figures::quoted;
@@ -11,8 +11,7 @@ use ringfort_admin_api::recovery::{
     GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
     RecoveryRequest, RestoreReport,
 };
-use std::io::{BufRead, IsTerminal, Write};
-use std::process::ExitCode;
+use std::io::IsTerminal;
 
 /// What is given up; nothing, where everybody is there and the control set still cannot decide. Ask a storage node that is
 /// left (--admin-endpoint is its --admin-listen).
@@ -51,11 +50,10 @@ pub(crate) struct RecoverArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
     if args.history {
         let history = args.admin.call(GetRecoveries {}).await?;
-        args.admin.print(&history, print_history)?;
-        return Ok(ExitCode::SUCCESS);
+        return args.admin.print(&history, print_history);
     }
     let mut wanted = RecoveryRequest {
         give_up: args.give_up.clone(),
@@ -71,7 +69,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         let plan = args.admin.call(PostRecoveryPlan { body }).await?;
         args.admin.print(&plan, print_plan)?;
         if args.dry_run || plan.is_done {
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         if !plan.obstacles.is_empty() {
             return Err(Failure::failed(
@@ -84,9 +82,10 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
                  cluster's id",
             ));
         }
-        if !is_agreed(&plan)? {
+        let phrase = phrase(&plan);
+        if prompt(&format!("To continue, type `{phrase}`:"))? != phrase {
             anstream::println!("nothing was done");
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         wanted.confirm = Some(plan.cluster_id);
     }
@@ -94,8 +93,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
     args.admin.print(&done, |done| match args.keep.is_empty() {
         true => print_done(done),
         false => anstream::println!("usable again: {}", args.keep.join(", ")),
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 fn phrase(plan: &RecoveryPlan) -> String {
@@ -103,16 +101,6 @@ fn phrase(plan: &RecoveryPlan) -> String {
         true => "begin a new era".to_owned(),
         false => format!("give up {}", plan.given_up.join(" ")),
     }
-}
-
-fn is_agreed(plan: &RecoveryPlan) -> Result<bool, Failure> {
-    let phrase = phrase(plan);
-    anstream::print!("\nTo continue, type `{phrase}`: ");
-    std::io::stdout().flush().map_err(Failure::failed)?;
-    let mut answer = String::new();
-    let mut input = std::io::stdin().lock();
-    input.read_line(&mut answer).map_err(Failure::failed)?;
-    Ok(answer.trim() == phrase)
 }
 
 fn print_plan(plan: &RecoveryPlan) {

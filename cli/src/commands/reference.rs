@@ -7,20 +7,19 @@ mod metrics;
 use crate::failure::Failure;
 use clap::Command;
 use std::path::Path;
-use std::process::ExitCode;
 
 const REGENERATE: &str = "cargo run --profile checked -- reference docs/reference";
 
 /// Writes the pages.
 #[allow(clippy::disallowed_methods, reason = "documents, not stored data")]
-pub(super) fn run(root: &Command, folder: &Path) -> Result<ExitCode, Failure> {
+pub(super) fn run(root: &Command, folder: &Path) -> Result<(), Failure> {
     for (name, text) in pages(root) {
         let path = folder.join(name);
         std::fs::write(&path, text).map_err(|error| {
             Failure::failed(format!("cannot write {}: {error}", path.display()))
         })?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn pages(root: &Command) -> [(&'static str, String); 4] {

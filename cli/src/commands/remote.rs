@@ -14,7 +14,6 @@ use ringfort_admin_api::replication::{
     AddRemote, DeleteRemote, GetRemotes, PostRemoteTest, PutRemote, RemoteDefinition, RemoteInfo,
 };
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 const HEADER: [&str; 6] = [
     "REMOTE",
@@ -87,7 +86,7 @@ pub(crate) struct AddArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: RemoteCommand) -> Result<(), Failure> {
     match command {
         RemoteCommand::Create(args) => {
             let (NameArgs { name, admin }, mut request) = (&args.remote, args.request()?);
@@ -136,7 +135,7 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
             print_removed(&admin, "remote", &name, &removed)?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 impl StoreArgs {

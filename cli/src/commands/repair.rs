@@ -3,8 +3,9 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::order::{Order, Restarts, report_loss};
+use crate::commands::output::success_if;
 use crate::commands::wait::{self, Progress, Verdict};
-use crate::failure::{FAILED, Failure};
+use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::health::{GetRepair, NodeRepairState, PostRepair, RepairState};
 use serde::Serialize;
@@ -73,10 +74,8 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     .await?;
     args.admin.print(&outcome, print_outcome)?;
     let has_loss = report_loss(&client).await?;
-    Ok(match outcome.failed + outcome.chunks_missing {
-        0 if outcome.late.is_empty() && !has_loss => ExitCode::SUCCESS,
-        _ => ExitCode::from(FAILED),
-    })
+    let is_complete = outcome.failed + outcome.chunks_missing == 0 && outcome.late.is_empty();
+    Ok(success_if(is_complete && !has_loss))
 }
 
 fn print_outcome(outcome: &RepairReport) {

@@ -1,11 +1,13 @@
 //! `ringfort rewrite`: encrypts or moves existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, missing, moment, print_table};
+use crate::commands::output::{Column, bytes, missing, moment, print_columns, success_if};
 use crate::commands::wait::{self, Progress, Verdict, retry_outages};
-use crate::failure::{FAILED, Failure};
+use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage, RelocationRequest};
+use ringfort_admin_api::relocation::{
+    PostRelocationPreview, RelocationGroup, RelocationPage, RelocationRequest,
+};
 use ringfort_admin_api::rewrite::{
     DeleteRewrite, GetRewrites, PostRewrite, RewriteInfo, RewriteKind, RewriteList, RewriteState,
     StartRewrite,
@@ -73,8 +75,7 @@ pub(crate) struct WaitArgs {
 
 /// Runs the command.
 pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
-    let mut shown = None;
-    let (start, args) = match command {
+    let (action, bucket, args) = match command {
         RewriteCommand::Encrypt {
             bucket,
             reencrypt,
@@ -85,21 +86,9 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             } else {
                 RewriteKind::Encrypt
             };
-            (
-                Some(StartRewrite {
-                    action,
-                    bucket: Some(bucket),
-                }),
-                args,
-            )
+            (Some(action), Some(bucket), args)
         }
-        RewriteCommand::Rewrap { bucket, args } => (
-            Some(StartRewrite {
-                action: RewriteKind::Rewrap,
-                bucket,
-            }),
-            args,
-        ),
+        RewriteCommand::Rewrap { bucket, args } => (Some(RewriteKind::Rewrap), bucket, args),
         RewriteCommand::Relocate {
             bucket,
             preview,
@@ -109,14 +98,10 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
                 preview_relocation(&args.admin, bucket).await?;
                 return Ok(ExitCode::SUCCESS);
             }
-            let action = RewriteKind::Relocate;
-            (Some(StartRewrite { action, bucket }), args)
+            (Some(RewriteKind::Relocate), bucket, args)
         }
-        RewriteCommand::List(args) => (None, args),
-        RewriteCommand::Show { bucket, args } => {
-            shown = Some(bucket);
-            (None, args)
-        }
+        RewriteCommand::List(args) => (None, None, args),
+        RewriteCommand::Show { bucket, args } => (None, Some(bucket), args),
         RewriteCommand::Cancel { bucket, admin } => {
             let name = bucket.clone();
             let left = admin.call(DeleteRewrite { name }).await?;
@@ -126,7 +111,8 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             return Ok(ExitCode::SUCCESS);
         }
     };
-    let mut list = match start {
+    let shown = bucket.clone().filter(|_| action.is_none());
+    let mut list = match action.map(|action| StartRewrite { action, bucket }) {
         Some(body) => args.admin.call(PostRewrite { body }).await?,
         None => args.admin.call(GetRewrites {}).await?,
     };
@@ -150,21 +136,12 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
     }
     args.admin.print(&list, print)?;
     let has_failed = args.wait && list.rewrites.iter().any(|it| it.failed > 0);
-    Ok(if has_failed {
-        ExitCode::from(FAILED)
-    } else {
-        ExitCode::SUCCESS
-    })
+    Ok(success_if(!has_failed))
 }
 
 async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result<(), Failure> {
-    let (client, mut request) = (
-        admin.client()?,
-        RelocationRequest {
-            bucket,
-            cursor: None,
-        },
-    );
+    let (client, cursor) = (admin.client()?, None);
+    let mut request = RelocationRequest { bucket, cursor };
     let ask = |body| client.call(PostRelocationPreview { body });
     let mut total = ask(request.clone()).await?;
     while total.next.is_some() {
@@ -178,23 +155,16 @@ async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result
             anstream::println!("nothing to move: every version is stored as its class says");
             return;
         }
-        let rows = total.groups.into_iter().map(|it| {
-            let mut row = vec![it.bucket, it.from, it.to, it.versions.to_string()];
-            row.extend([it.bytes, it.disk_bytes_before, it.disk_bytes_after].map(bytes));
-            row
-        });
-        print_table(
-            &[
-                "BUCKET",
-                "FROM",
-                "TO",
-                "VERSIONS",
-                "SIZE",
-                "ON DISK",
-                "AFTERWARDS",
-            ],
-            rows.collect(),
-        );
+        let columns: &[Column<RelocationGroup>] = &[
+            ("BUCKET", |it| it.bucket.clone()),
+            ("FROM", |it| it.from.clone()),
+            ("TO", |it| it.to.clone()),
+            ("VERSIONS", |it| it.versions.to_string()),
+            ("SIZE", |it| bytes(it.bytes)),
+            ("ON DISK", |it| bytes(it.disk_bytes_before)),
+            ("AFTERWARDS", |it| bytes(it.disk_bytes_after)),
+        ];
+        print_columns(columns, &total.groups);
     })
 }
 
@@ -235,31 +205,21 @@ fn scanned(rewrite: &RewriteInfo) -> String {
 }
 
 fn print(list: &RewriteList) {
-    let rows = list.rewrites.iter().map(|it| {
-        vec![
-            it.bucket.clone(),
-            format!("{:?}", it.action).to_lowercase(),
-            format!("{:?}", it.state).to_lowercase(),
-            moment(it.started_ms),
-            scanned(it),
-            format!("{} ({})", it.rewritten, bytes(it.rewritten_bytes)),
-            it.failed.to_string(),
-            it.last_error.clone().unwrap_or_else(|| "-".to_owned()),
-        ]
-    });
-    print_table(
-        &[
-            "BUCKET",
-            "ACTION",
-            "STATE",
-            "STARTED",
-            "VERSIONS",
-            "REWRITTEN",
-            "FAILED",
-            "LAST ERROR",
-        ],
-        rows.collect(),
-    );
+    let columns: &[Column<RewriteInfo>] = &[
+        ("BUCKET", |it| it.bucket.clone()),
+        ("ACTION", |it| format!("{:?}", it.action).to_lowercase()),
+        ("STATE", |it| format!("{:?}", it.state).to_lowercase()),
+        ("STARTED", |it| moment(it.started_ms)),
+        ("VERSIONS", scanned),
+        ("REWRITTEN", |it| {
+            format!("{} ({})", it.rewritten, bytes(it.rewritten_bytes))
+        }),
+        ("FAILED", |it| it.failed.to_string()),
+        ("LAST ERROR", |it| {
+            it.last_error.as_deref().unwrap_or("-").to_owned()
+        }),
+    ];
+    print_columns(columns, &list.rewrites);
     let retained: u64 = list.rewrites.iter().map(|it| it.retained).sum();
     if retained > 0 {
         anstream::println!(

@@ -8,7 +8,6 @@ use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::role::{DeleteRole, GetRole, GetRoles, PostRole, RoleInfo, RolePolicy};
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 /// What to do with roles.
 #[derive(Subcommand)]
@@ -45,7 +44,7 @@ pub(crate) struct CreateArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: RoleCommand) -> Result<(), Failure> {
     match command {
         RoleCommand::Create(args) => create(args).await?,
         RoleCommand::List(args) => list(&args).await?,
@@ -62,7 +61,7 @@ pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
             })?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {

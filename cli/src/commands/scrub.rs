@@ -3,9 +3,9 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::order::{Order, Restarts, report_loss};
-use crate::commands::output::{bytes, print_json, print_table};
+use crate::commands::output::{Column, bytes, print_columns, print_table, success_if};
 use crate::commands::wait::{self, Progress, Verdict};
-use crate::failure::{FAILED, Failure};
+use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::message::{
     DiskScrubState, GetScrub, PostScrub, ScrubPassState, ScrubState, StartScrub, StartedPass,
@@ -59,22 +59,16 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
             started.not_on.join(", ")
         );
     }
-    let code = |is_well: bool| match is_well && is_on_all {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::from(FAILED),
-    };
     if !args.wait {
-        if args.admin.json {
-            print_json(&started)?;
-            return Ok(code(true));
-        }
-        let rows = started
-            .passes
-            .into_iter()
-            .map(|pass| vec![pass.node, pass.disk, pass.number.to_string()]);
-        print_table(&["NODE", "DISK", "PASS"], rows.collect());
-        anstream::println!("started; `ringfort status --verbose` shows the progress");
-        return Ok(code(true));
+        args.admin.print(started, |started| {
+            let rows = started
+                .passes
+                .into_iter()
+                .map(|pass| vec![pass.node, pass.disk, pass.number.to_string()]);
+            print_table(&["NODE", "DISK", "PASS"], rows.collect());
+            anstream::println!("started; `ringfort status --verbose` shows the progress");
+        })?;
+        return Ok(success_if(is_on_all));
     }
     let request = || async {
         Ok((
@@ -95,7 +89,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
     });
     args.admin.print(ended.as_slice(), print_ended)?;
     let has_loss = report_loss(&client).await?;
-    Ok(code(is_well && !has_loss))
+    Ok(success_if(is_well && is_on_all && !has_loss))
 }
 
 /// The wait is over when all of `passes` have ended.
@@ -155,33 +149,19 @@ fn assess(
 }
 
 fn print_ended(ended: &[FinishedScrub]) {
-    let header = [
-        "NODE",
-        "DISK",
-        "READ",
-        "RECORDS",
-        "BAD ROWS",
-        "BAD CHUNKS",
-        "BAD METADATA",
-        "OTHER",
-        "DAMAGED",
-        "REPAIRED",
+    let columns: &[Column<FinishedScrub>] = &[
+        ("NODE", |it| it.node.clone()),
+        ("DISK", |it| it.disk.get(..8).unwrap_or(&it.disk).to_owned()),
+        ("READ", |it| bytes(it.pass.bytes)),
+        ("RECORDS", |it| it.pass.records.to_string()),
+        ("BAD ROWS", |it| it.pass.rotten_rows.to_string()),
+        ("BAD CHUNKS", |it| it.pass.rotten_chunks.to_string()),
+        ("BAD METADATA", |it| it.pass.rotten_facts.to_string()),
+        ("OTHER", |it| it.pass.bad_places.to_string()),
+        ("DAMAGED", |it| it.pass.found.to_string()),
+        ("REPAIRED", |it| it.pass.mended.to_string()),
     ];
-    let rows = ended.iter().map(|it| {
-        vec![
-            it.node.clone(),
-            it.disk.get(..8).unwrap_or(&it.disk).to_owned(),
-            bytes(it.pass.bytes),
-            it.pass.records.to_string(),
-            it.pass.rotten_rows.to_string(),
-            it.pass.rotten_chunks.to_string(),
-            it.pass.rotten_facts.to_string(),
-            it.pass.bad_places.to_string(),
-            it.pass.found.to_string(),
-            it.pass.mended.to_string(),
-        ]
-    });
-    print_table(&header, rows.collect());
+    print_columns(columns, ended);
     for it in ended {
         if let Some(trouble) = &it.pass.trouble {
             anstream::println!("node {}: {trouble}", it.node);

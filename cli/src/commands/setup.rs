@@ -2,7 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::layout::is_agreed;
-use crate::commands::output::{print_json, printable};
+use crate::commands::output::{print_json, print_warnings, printable};
 use crate::failure::Failure;
 use crate::secrets;
 use clap::Args;
@@ -15,7 +15,6 @@ use ringfort_setup::{Setup, file};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 #[derive(Args)]
 pub(crate) struct ApplyArgs {
@@ -51,7 +50,7 @@ pub(crate) struct ExportArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
     let file = LoadedSetup::read(&args.file, args.key_file.as_deref(), &secrets::environment)?;
     let (client, is_json) = (args.admin.client()?, args.admin.json);
     let doubts = file.doubts();
@@ -64,9 +63,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
     let mut report = client.call(PostSetup { body: body.clone() }).await?;
     let refused = doubts.new_placeholders(&report.changes);
     if refused.is_empty() {
-        for warning in file.explain(&doubts.warnings).lines() {
-            anstream::eprintln!("warning: {}", printable(warning));
-        }
+        print_warnings(file.explain(&doubts.warnings).lines());
     } else {
         report = SetupReport {
             mistakes: refused,
@@ -95,11 +92,11 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
         print_plan(&report, &file, args.prune);
         let asks = !args.yes && std::io::stdin().is_terminal() && !report.changes.is_empty();
         if args.dry_run {
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         if asks && !is_agreed()? {
             anstream::println!("nothing was changed");
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         // A removal is made only if it was shown. Otherwise a script does not mind that another has been faster.
         (body.dry_run, body.agreed) = (false, (asks || args.prune).then_some(report.changes));
@@ -118,7 +115,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
     if !is_json && !report.changes.is_empty() {
         anstream::println!("applied");
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
@@ -178,7 +175,7 @@ fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
     }
 }
 
-pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
     let key = match (args.secrets, &args.key_file) {
         (false, _) => None,
         (true, Some(path)) => read_keys(path)?.pop(),
@@ -218,8 +215,6 @@ pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
         }
         None => (std::io::stdout().write_all(text.as_bytes())).map_err(Failure::failed)?,
     }
-    for warning in &exported.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
-    }
-    Ok(ExitCode::SUCCESS)
+    print_warnings(&exported.warnings);
+    Ok(())
 }

@@ -14,7 +14,6 @@ use ringfort_admin_api::snapshot::{
     CreateSnapshot, DeleteSnapshot, DeleteSnapshotHold, GetSnapshot, GetSnapshots,
     OlderVersionExpiry, PostSnapshot, PutSnapshotExpiry, SnapshotInfo, SnapshotList,
 };
-use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long `--wait` waits for a disk that is away.
@@ -85,7 +84,7 @@ pub(crate) struct CreateArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(command: SnapshotCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: SnapshotCommand) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Create(args) => create(args).await,
         SnapshotCommand::List(args) => show::list(args).await,
@@ -102,8 +101,7 @@ pub(crate) async fn run(command: SnapshotCommand) -> Result<ExitCode, Failure> {
             let words = "no recovery holds the bucket's versions; its snapshots still hold theirs";
             answer(&admin, &list, words)
         }
-    }?;
-    Ok(ExitCode::SUCCESS)
+    }
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {

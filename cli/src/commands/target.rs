@@ -12,7 +12,6 @@ use ringfort_admin_api::target::{
     RemoveQuery, SaslMechanism, SkipEvent, TargetCheck, TargetDefinition, TargetInfo,
 };
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 const HEADER: [&str; 8] = [
     "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "FORMAT", "ERROR",
@@ -132,7 +131,7 @@ enum Format {
 }
 
 /// Runs `ringfort target`.
-pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: TargetCommand) -> Result<(), Failure> {
     match command {
         TargetCommand::Create(args) => add(*args).await?,
         TargetCommand::List(admin) => list(&admin).await?,
@@ -156,7 +155,7 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
             print_removed(&admin, "target", &name, &removed)?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 async fn add(args: AddArgs) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::definition::{
     account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
 };
-use crate::commands::output::{bytes, moment, print_table, printable};
+use crate::commands::output::{Column, bytes, moment, print_columns, print_warnings, printable};
 use crate::commands::remote::StoreArgs;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
@@ -13,7 +13,6 @@ use ringfort_admin_api::tier::{
     AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, ScanVerdict,
     TierAction, TierInfo, TierSettings, WAITING_MAX, waiting,
 };
-use std::process::ExitCode;
 use std::time::Duration;
 
 /// For how long `--wait` outlasts errors without progress.
@@ -81,7 +80,7 @@ pub(crate) struct AddArgs {
 }
 
 /// Runs the command.
-pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(command: TierCommand) -> Result<(), Failure> {
     match command {
         TierCommand::Create(args) => {
             let (ClassArgs { class, admin }, mut request) = (&args.tier, args.request()?);
@@ -110,16 +109,19 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
         TierCommand::List(admin) => {
             let list = admin.call_strict(GetTiers {}).await?;
             admin.print(&list, |list| {
-                let header = [
-                    "CLASS",
-                    "PLACE",
-                    "STATE",
-                    "BODIES",
-                    "SIZE",
-                    "TO MOVE",
-                    "TO RESTORE",
+                let columns: &[Column<TierInfo>] = &[
+                    ("CLASS", |it| it.name.clone()),
+                    ("PLACE", |it| match it.definition_error {
+                        Some(_) => "?".to_owned(),
+                        None => it.place(),
+                    }),
+                    ("STATE", |it| it.state().to_owned()),
+                    ("BODIES", |it| it.bodies.to_string()),
+                    ("SIZE", |it| bytes(it.bytes)),
+                    ("TO MOVE", |it| waiting(it.moves_waiting)),
+                    ("TO RESTORE", |it| waiting(it.restores_waiting)),
                 ];
-                print_table(&header, list.tiers.iter().map(row).collect());
+                print_columns(columns, &list.tiers);
                 for tier in &list.tiers {
                     print_unreadable(&tier.name, tier.definition_error.as_deref());
                 }
@@ -139,7 +141,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
             print_removed(&admin, "tier", &class, &removed)?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 impl AddArgs {
@@ -165,14 +167,9 @@ impl AddArgs {
 
 async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let body = ChangeTier { action };
-    let mut tier = client
-        .call(PostTierAction {
-            name: args.class.clone(),
-            body,
-        })
-        .await
-        .map_err(strict)?;
+    let (name, body) = (args.class.clone(), ChangeTier { action });
+    let request = PostTierAction { name, body };
+    let mut tier = args.admin.call_strict(request).await?;
     if waits {
         let name = tier.name.clone();
         let mut before = tier.clone();
@@ -196,9 +193,7 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         (TierAction::Resume, _) => "is in use again",
     };
     show(&args.admin, &tier, outcome)?;
-    why_failed.map_or(Ok(()), |why| {
-        Err(Failure::failed(printable(&why).into_owned()))
-    })
+    why_failed.map_or(Ok(()), |why| Err(Failure::failed(printable(&why))))
 }
 
 /// Why a wait has not reached its goal. What a scan could not vouch for becomes a warning.
@@ -256,9 +251,7 @@ fn assess(tier: TierInfo, before: &TierInfo, action: TierAction) -> Verdict<Tier
 }
 
 fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure> {
-    for warning in &tier.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
-    }
+    print_warnings(&tier.warnings);
     admin.print(tier, |tier| {
         if !outcome.is_empty() {
             anstream::println!("the tier {} {outcome}\n", tier.name);
@@ -303,20 +296,4 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
             }
         }
     })
-}
-
-fn row(tier: &TierInfo) -> Vec<String> {
-    let place = match tier.definition_error {
-        Some(_) => "?".to_owned(),
-        None => tier.place(),
-    };
-    vec![
-        tier.name.clone(),
-        place,
-        tier.state().to_owned(),
-        tier.bodies.to_string(),
-        bytes(tier.bytes),
-        waiting(tier.moves_waiting),
-        waiting(tier.restores_waiting),
-    ]
 }

@@ -1,15 +1,15 @@
 //! `ringfort trace`: the requests of all gateways, and where their time goes.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, moment, print_table, printable, printable_json};
+use crate::commands::output::{
+    bytes, moment, print_table, print_warnings, printable, printable_json, stream_line,
+};
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use ringfort_admin_api::trace::GetTrace;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::{TracePage, TraceQuery, TracedRequest};
 use ringfort_wire::trace::WATCH_TTL;
-use std::io::{ErrorKind, Write as _};
-use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +45,7 @@ pub(crate) struct TraceArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(args: TraceArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: TraceArgs) -> Result<(), Failure> {
     let is_live = !args.recent && args.id.is_none();
     let usual = Duration::from_secs(if args.by.is_some() { 10 } else { u64::MAX });
     let duration = args.duration.map_or(usual, |it| it.0);
@@ -66,19 +66,14 @@ pub(crate) async fn run(args: TraceArgs) -> Result<ExitCode, Failure> {
         for name in page.gateways.difference(&all.gateways) {
             anstream::eprintln!("watching {}", printable(name));
         }
-        for warning in page.warnings.difference(&all.warnings) {
-            anstream::eprintln!("warning: {}", printable(warning));
-        }
+        print_warnings(page.warnings.difference(&all.warnings));
         for request in &page.requests {
             let line = match args.admin.json {
                 true => printable_json(&serde_json::to_string(request).map_err(Failure::failed)?),
                 false => printable(&line(request)).into_owned(),
             };
-            match writeln!(std::io::stdout(), "{line}") {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => {
-                    return Ok(ExitCode::SUCCESS);
-                }
-                written => written.map_err(Failure::failed)?,
+            if !stream_line(&line)? {
+                return Ok(());
             }
         }
         if let dropped @ 1.. = page.dropped {
@@ -102,7 +97,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<ExitCode, Failure> {
     } else if all.matched() == 0 {
         anstream::eprintln!("no request matched");
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn line(it: &TracedRequest) -> String {

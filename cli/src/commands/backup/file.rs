@@ -3,6 +3,11 @@
 //! The file is written atomically, and only its owner can read it, because it holds secrets. A reader takes
 //! nothing for granted, and accepts a file only if its last section matches everything before it.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the one file that reads and writes backups, which are an operator's and no server's"
+)]
+
 use crate::failure::Failure;
 use ringfort_kms::SecretKey;
 use ringfort_wire::environment::Environment;
@@ -104,10 +109,6 @@ pub(crate) struct BackupWriter {
 
 impl BackupWriter {
     /// Begins a file. It is not there before [`Writer::finish`].
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the one file that writes backups, which are an operator's and no server's"
-    )]
     pub(crate) fn begin(path: &Path, key: Option<SecretKey>) -> Result<Self, Failure> {
         require_free(path)?;
         // Any fixed name may be an operator's file, or that of another backup in progress.
@@ -158,10 +159,6 @@ impl BackupWriter {
     }
 
     /// Ends the file and makes it durable; how many objects it names.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the one file that writes backups, which are an operator's and no server's"
-    )]
     pub(crate) fn finish(mut self) -> Result<u64, Failure> {
         let end = End {
             sections: self.sections,
@@ -211,10 +208,6 @@ impl BackupWriter {
 
 impl Drop for BackupWriter {
     /// Removes an unfinished file, which holds secrets.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the one file that writes backups, which are an operator's and no server's"
-    )]
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.fresh)
             && error.kind() != std::io::ErrorKind::NotFound
@@ -237,10 +230,6 @@ fn require_free(path: &Path) -> Result<(), Failure> {
 
 /// Reads a file from its beginning to its end, and hands over section by section. What was handed over counts only when
 /// this returns without an error.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the one file that reads backups, which are an operator's and no server's"
-)]
 pub(crate) fn read(
     path: &Path,
     key: Option<&SecretKey>,
@@ -365,7 +354,7 @@ fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+#[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;

@@ -1,8 +1,8 @@
 //! `ringfort backup pin` and `unpin`.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, printable};
-use crate::failure::{FAILED, Failure};
+use crate::commands::output::{moment, printable, success_if};
+use crate::failure::Failure;
 use crate::settings::DurationArg;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinReport, PinRequest, PostBackupPin};
 use std::process::ExitCode;
@@ -53,5 +53,5 @@ fn conclude(
         }
         anstream::println!("{}", if is_good { good } else { bad });
     })?;
-    Ok(ExitCode::from(if is_good { 0 } else { FAILED }))
+    Ok(success_if(is_good))
 }

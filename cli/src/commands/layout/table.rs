@@ -1,9 +1,9 @@
 //! How the layout and a plan look on a terminal.
 
-use crate::commands::output::{bytes, print_table, span};
+use crate::commands::output::{Column, bytes, print_columns, print_table, span};
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::layout::{
-    Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState,
+    Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState, PlannedDisk,
 };
 
 /// Disks that a plan lists; of more, the busiest.
@@ -179,7 +179,7 @@ pub(crate) fn print_plan(plan: &LayoutPlan) {
     if plan.disks.is_empty() {
         return;
     }
-    let mut disks: Vec<_> = plan.disks.iter().collect();
+    let mut disks = plan.disks.clone();
     if disks.len() > DISKS_MAX {
         disks.sort_by_key(|disk| std::cmp::Reverse(disk.bytes_in.max(disk.bytes_out)));
         disks.truncate(DISKS_MAX);
@@ -188,25 +188,14 @@ pub(crate) fn print_plan(plan: &LayoutPlan) {
     } else {
         anstream::println!();
     }
-    let header = [
-        "NODE",
-        "DISK",
-        "WEIGHT",
-        "PARTITIONS",
-        "AFTERWARDS",
-        "IN",
-        "OUT",
+    let columns: &[Column<PlannedDisk>] = &[
+        ("NODE", |it| it.node.clone()),
+        ("DISK", |it| it.disk.chars().take(8).collect()),
+        ("WEIGHT", |it| bytes(it.weight_bytes)),
+        ("PARTITIONS", |it| it.partitions_before.to_string()),
+        ("AFTERWARDS", |it| it.partitions_after.to_string()),
+        ("IN", |it| bytes(it.bytes_in)),
+        ("OUT", |it| bytes(it.bytes_out)),
     ];
-    let rows = disks.into_iter().map(|disk| {
-        vec![
-            disk.node.clone(),
-            disk.disk.chars().take(8).collect(),
-            bytes(disk.weight_bytes),
-            disk.partitions_before.to_string(),
-            disk.partitions_after.to_string(),
-            bytes(disk.bytes_in),
-            bytes(disk.bytes_out),
-        ]
-    });
-    print_table(&header, rows.collect());
+    print_columns(columns, &disks);
 }

@@ -2,12 +2,11 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_restore::parse_time;
-use crate::commands::output::printable;
+use crate::commands::output::{printable, stream_line};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::snapshot::{DiffQuery, GetBucketDiff, KeyChangeKind, KeyDifference};
-use std::io::{ErrorKind, Write as _};
 
 #[derive(Args)]
 pub(crate) struct DiffArgs {
@@ -57,13 +56,8 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
                 KeyChangeKind::Deleted => (&mut deleted, "deleted"),
             };
             *count += 1;
-            match writeln!(
-                std::io::stdout(),
-                "{}",
-                line(word, change, args.admin.json)?
-            ) {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
-                written => written.map_err(Failure::failed)?,
+            if !stream_line(&line(word, change, args.admin.json)?)? {
+                return Ok(());
             }
         }
         unchanged += page.unchanged;
