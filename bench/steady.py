@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 import servers
+import stalls
 from harness.long_line import long_line
 from harness.process import wait_until
 
@@ -47,6 +48,7 @@ class Load:
         self.asked, self.server = asked, server
         self.rates: dict[str, int] = {}
         self.at_rest: list[Report] = []
+        self.stalls: list[str] = []
 
     @contextlib.contextmanager
     def running(self, scenario: str, *args: object) -> Iterator["subprocess.Popen[str]"]:
@@ -82,16 +84,18 @@ class Load:
 
     def measure(self, case: str, is_going_on: Callable[[], bool] = lambda: True, fault: Callable[[], None] | None = None) -> None:
         """Prints the rows of a case. `fault` strikes a second into it."""
-        with self.steady(self.asked.seconds) as processes:
+        watch = contextlib.nullcontext([]) if self.server.is_peer or self.asked.no_trace else stalls.explained(self.server.cluster)
+        with watch as lines, self.steady(self.asked.seconds) as processes:
             time.sleep(WARMUP_SECONDS)
             before = written_mib()
             if fault:
                 time.sleep(1)
                 fault()
             reports = [report_of(process) for process in processes]
-        written = (written_mib() - before) / self.asked.seconds or None
-        if not is_going_on():
-            compare.warn(f"{self.server.name}: the {case} ended before its measurement did; raise --objects")
+            written = (written_mib() - before) / self.asked.seconds or None
+            if not is_going_on():
+                compare.warn(f"{self.server.name}: the {case} ended before its measurement did; raise --objects")
+        self.stalls += [f"- {self.server.name}, {case}: {line}" for line in lines]
         self.at_rest = self.at_rest or reports
         for report, rest in zip(reports, self.at_rest, strict=True):
             times = (report["p50_ms"], report["p99_ms"], compare.ratio(report["p99_ms"], rest["p99_ms"]), report["max_ms"])
@@ -151,8 +155,8 @@ def job(load: Load, case: str, name: str, *command: str) -> None:
             cluster.admin("rewrite", "cancel", rewrite["bucket"])
 
 
-def background(asked: argparse.Namespace, server: Any) -> None:
-    load = Load(asked, server)
+def background(load: Load) -> None:
+    asked, server = load.asked, load.server
     load.prepare()
     load.measure("at rest")
     if "node-killed" in asked.case:
@@ -245,6 +249,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=compare.at_least(2), default=5, help="of one measurement (default: 5)")
     parser.add_argument("--rates", type=compare.at_least(1), nargs=2, metavar=("GETS", "PUTS"), help="per second, for every server")
     parser.add_argument("--objects", type=compare.at_least(1), default=24, help="of 64 MiB, for the background work (default: 24)")
+    parser.add_argument("--no-trace", action="store_true", help="do not explain Ringfort's slowest requests, which costs some CPU")
     parser.add_argument("--minio-host", metavar="IP", help="an address of this machine: in a container, MinIO refuses loopback")
     parser.add_argument("--load", default=Path(__file__).resolve().parents[1] / "target/release/ringfort-bench", help="the load generator")
     asked = parser.parse_args()
@@ -267,9 +272,14 @@ def main() -> None:
                 delay(asked, server)
     if set(asked.case) != {"delay"}:
         compare.heading("Server", "During", "Request", "Per second", "p50 ms", "p99 ms", "To rest", "Max ms", "Errors", "Written MiB/s")
-        for server in asked.servers:
-            with started(server):
-                background(asked, server)
+        loads = [Load(asked, server) for server in asked.servers]
+        try:
+            for load in loads:
+                with started(load.server):
+                    background(load)
+        finally:
+            if lines := [line for load in loads for line in load.stalls]:
+                print(f"\nThe worst stalls of {stalls.SLOW_MS} ms or more, including the warm-up:\n", *lines, sep="\n")
 
 
 if __name__ == "__main__":

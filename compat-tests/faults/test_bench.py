@@ -71,6 +71,7 @@ def test_small_requests_succeed_at_a_fixed_rate_during_background_work():
     done = subprocess.run([*argv, "--ringfort", BINARY, "--seconds", "2", "--objects", "4"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert all(case in done.stdout for case in ("| rebuild | put-4k", "| conversion | get-4k", "Added round trips"))
+    assert "requests are missing" not in done.stdout
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/fuse"), reason="an emulated disk needs root and /dev/fuse")
