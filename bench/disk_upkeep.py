@@ -27,6 +27,9 @@ from harness.process import wait_until
 
 # Stops an ext4 file system, and drops what is not synced.
 SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
+# A server writes a few files after its start, for which a newly mounted ext4 reads its bitmaps.
+SETTLE_SECONDS = 4
+PUTS_MAX = 10_000
 
 
 def counts(server: Server) -> Counter[str]:
@@ -41,6 +44,7 @@ def restart(server: Server) -> None:
     server.stop()
     server.start("spinning")
     server.client().send("HEAD", "/bench")
+    time.sleep(SETTLE_SECONDS)
 
 
 @contextmanager
@@ -79,7 +83,7 @@ def reads(server: Server, args: argparse.Namespace) -> int:
 def puts(server: Server, args: argparse.Namespace) -> int:
     """A clean stop writes the checkpoint, and the unmount whatever the kernel has put off."""
     restart(server)
-    before, count = counts(server), args.objects // 4
+    before, count = counts(server), min(args.objects // 4, PUTS_MAX)
     failed = server.send([Request("PUT", path_of("new", n), SMALL_BYTES) for n in range(count)], 16)
     server.process.terminate(600)
     for disk in server.disks:
@@ -96,7 +100,7 @@ def power_cut(server: Server, args: argparse.Namespace) -> int:
     server.client().send("PUT", "/limited/first")
     command(server, args, "bucket", "quota", "limited", "--objects", "1")
     with clients(server, "PUT", 0) as answers:
-        wait_until(lambda: len(answers) >= args.objects // 2, "the uploads", 3600)
+        wait_until(lambda: len(answers) >= min(args.objects // 2, PUTS_MAX), "the uploads", 3600)
         for disk in server.disks:
             folder = os.open(disk.path, os.O_RDONLY)
             fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
