@@ -75,4 +75,5 @@ def explained(cluster: Any) -> Iterator[list[str]]:
         output.seek(0)
         said = output.read().split("\n")[:-1]
     lines += describe([json.loads(it) for it in said if it.startswith("{")], samples.result())
-    lines += [it for it in said if it.startswith(("warning", "error"))][:SHOWN]
+    # Other warnings name the processes that the benchmark has killed.
+    lines += [it for it in said if it.startswith("error") or "left out" in it or "held up" in it][:SHOWN]
