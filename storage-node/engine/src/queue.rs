@@ -93,7 +93,7 @@ impl QueueState {
         (may_grow && now < until).then(|| until - now)
     }
 
-    /// How much longer the next commit should wait for rows. Nothing else ever waits for them.
+    /// How much longer the next commit should wait for rows, so that busy clients share one sync. Nothing else waits for them.
     fn patience_for_rows(&self, now: Instant) -> Option<Duration> {
         let until = self.rows_expected_by.filter(|until| now < *until)?;
         let lacks_rows = self.submitted.len() < self.rows_expected
@@ -204,9 +204,12 @@ impl WriteQueue {
         Some(item)
     }
 
-    /// Waits for work, at most `quiet_after` if given.
+    /// Waits for any expected rows, and then for work, at most `quiet_after` if given.
     pub fn wait(&self, quiet_after: Option<Duration>) -> Wakeup {
         let mut waiting = self.waiting.lock();
+        while let Some(left) = waiting.patience_for_rows(Instant::now()) {
+            self.wake.wait_for(&mut waiting, left);
+        }
         loop {
             if !waiting.submitted.is_empty() || !waiting.copies.is_empty() {
                 return Wakeup::Work;
@@ -247,14 +250,6 @@ impl WriteQueue {
         let mut waiting = self.waiting.lock();
         waiting.rows_expected = waiting.submitted.len() + count;
         waiting.rows_expected_by = Some(Instant::now() + took.min(NEXT_ROWS_WITHIN));
-    }
-
-    /// Waits for the expected rows. Otherwise busy clients would form two groups, each of which waits for the other's sync.
-    pub(crate) fn await_rows(&self) {
-        let mut waiting = self.waiting.lock();
-        while let Some(left) = waiting.patience_for_rows(Instant::now()) {
-            self.wake.wait_for(&mut waiting, left);
-        }
     }
 
     pub fn stop(&self) {

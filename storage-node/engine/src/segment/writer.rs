@@ -114,7 +114,6 @@ impl Writer {
                         self.queue
                             .await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
                     }
-                    self.queue.await_rows();
                     self.step();
                 }
                 Wakeup::Quiet => self.write_anchor(),

@@ -23,11 +23,10 @@ pub(super) struct Preallocation {
 impl Preallocation {
     /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
     pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64, seeks: bool) -> usize {
-        self.small_commits = match (end - start, seeks) {
-            (..=SMALL_BYTES, false) | (..=SMALL_SEEKING_BYTES, true) => {
-                self.small_commits.saturating_add(1)
-            }
-            _ => 0,
+        let is_small = end - start <= SMALL_BYTES || (seeks && end - start <= SMALL_SEEKING_BYTES);
+        self.small_commits = match is_small {
+            true => self.small_commits.saturating_add(1),
+            false => 0,
         };
         let to = end + AHEAD_BYTES_MIN.max(AHEAD_COMMITS * (end - start));
         if self.small_commits < SMALL_IN_A_ROW || end <= self.written_to || to > room_end {

@@ -147,7 +147,6 @@ impl Scrubber<'_> {
 
     /// Starts or resumes a pass, and runs it until it ends or is preempted. Returns the damage that a finished pass has left.
     async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) -> PendingRepairs {
-        let id = disk.id();
         let _turn = match under_way.bytes_per_s {
             0 => None,
             _ => Some(self.turn.lock().await),
@@ -166,7 +165,6 @@ impl Scrubber<'_> {
         let mut pass = Pass {
             scrubber: self,
             disk,
-            id,
             rate: rate.max(1),
             limiter: RateLimiter::new(rate).yielding_to(self.coordinator.clients(), floor),
             mending: PendingRepairs::default(),
@@ -174,7 +172,7 @@ impl Scrubber<'_> {
         };
         let ended = pass.run().await;
         let is_finished = matches!(ended, Ok(PassEnd::Finished));
-        if let Some(kept) = self.conclude(id, pass.under_way, ended) {
+        if let Some(kept) = self.conclude(disk.id(), pass.under_way, ended) {
             self.keep(disk, &kept).await;
         }
         match is_finished {

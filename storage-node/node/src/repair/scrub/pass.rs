@@ -7,7 +7,6 @@ use crate::replica::DiskReplica;
 use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
 use ringfort_jobs::{RateLimiter, report};
-use ringfort_ring::id::DiskId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -34,7 +33,6 @@ pub(super) enum PassEnd {
 pub(super) struct Pass<'a> {
     pub(super) scrubber: &'a Scrubber<'a>,
     pub(super) disk: &'a DiskReplica,
-    pub(super) id: DiskId,
     /// Bytes per second.
     pub(super) rate: u64,
     pub(super) limiter: RateLimiter,
@@ -97,7 +95,7 @@ impl Pass<'_> {
         let total = pass.bytes_expected.max(pass.counts.bytes);
         report::progress(pass.counts.bytes, Some(total), "bytes read");
         let mut board = self.scrubber.board.lock();
-        board.show(self.id, &self.under_way.pass);
+        board.show(self.disk.id(), &self.under_way.pass);
     }
 
     /// Waits until this many bytes are within the pass's pace.
@@ -121,7 +119,7 @@ impl Pass<'_> {
         let mut bad_places: Vec<CorruptLocation> = Vec::new();
         let mut cursor = Some(self.under_way.cursor());
         while let Some(at) = cursor {
-            if self.scrubber.board.lock().has_order(self.id) {
+            if self.scrubber.board.lock().has_order(self.disk.id()) {
                 return Ok(PassEnd::Superseded);
             }
             let piece_bytes = match self.engine().does_seek() {
@@ -163,7 +161,7 @@ impl Pass<'_> {
                     .scrubber
                     .board
                     .lock()
-                    .kept_with(self.id, &self.under_way);
+                    .kept_with(self.disk.id(), &self.under_way);
                 self.scrubber.keep(self.disk, &kept).await;
             }
             self.pace(piece.bytes).await;
@@ -181,7 +179,7 @@ impl Pass<'_> {
     async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
-                disk = %self.id,
+                disk = %self.disk.id(),
                 segment = place.segment,
                 from = place.from,
                 to = place.to,
@@ -213,7 +211,7 @@ impl Pass<'_> {
 
     async fn check_anchor(&mut self) -> Result<(), EngineError> {
         if self.engine().check_anchor(self.is_mending()).await? {
-            tracing::warn!(disk = %self.id, "a slot of the anchor is damaged");
+            tracing::warn!(disk = %self.disk.id(), "a slot of the anchor is damaged");
             self.under_way.pass.counts.bad_places += 1;
             self.under_way.pass.counts.mended += u64::from(self.is_mending());
         }
@@ -238,7 +236,7 @@ impl Pass<'_> {
         let Some(wrong) = wrong else {
             return Ok(None);
         };
-        tracing::warn!(disk = %self.id, wrong, "the index is damaged");
+        tracing::warn!(disk = %self.disk.id(), wrong, "the index is damaged");
         self.under_way.pass.counts.bad_places += 1;
         if !self.is_mending() {
             return Ok(Some(wrong));
@@ -273,11 +271,11 @@ impl Pass<'_> {
                 (last, progress) = (left, Instant::now());
             }
             if left == self.mending.unrecoverable(self.disk).len() {
-                tracing::error!(disk = %self.id, left, "no other disk has a copy of some damaged chunks");
+                tracing::error!(disk = %self.disk.id(), left, "no other disk has a copy of some damaged chunks");
                 return Ok(());
             }
             if progress.elapsed() >= self.scrubber.pace.patience {
-                tracing::error!(disk = %self.id, left, "cannot repair damaged records yet; the next scrub tries again");
+                tracing::error!(disk = %self.disk.id(), left, "cannot repair damaged records yet; the next scrub tries again");
                 return Ok(());
             }
             if tried.elapsed() >= TRY_AGAIN {
