@@ -1,5 +1,6 @@
 //! The cluster's health as metrics: nodes of the control set report what they see, and every node reports its disks.
 
+use super::float;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::message::{ClusterHealth, NodeCondition};
@@ -134,14 +135,6 @@ fn read_view(seen: &ClusterHealth) {
         let count = u64::try_from(nodes.count()).unwrap_or(u64::MAX);
         gauge!(NODES, "condition" => name).set(float(count));
     }
-}
-
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "a gauge is a float; beyond 2^53 the last digits do not matter"
-)]
-fn float(value: u64) -> f64 {
-    value as f64
 }
 
 #[cfg(test)]
