@@ -27,37 +27,24 @@ pub struct GivenKeys {
 
 /// The root key as the environment gives it, if it does.
 pub fn root_keys(lookup: Lookup<'_>) -> Result<Option<GivenKeys>, Failure> {
-    let ours = pair(lookup, "RINGFORT_ACCESS_KEY", "RINGFORT_SECRET_KEY")?;
-    let given = match ours {
-        Some((access_key, secret_key)) => GivenKeys {
-            access_key,
-            secret_key,
-            is_ours: true,
-        },
+    match pair(lookup, "RINGFORT_ACCESS_KEY", "RINGFORT_SECRET_KEY")? {
+        Some(ours) => Ok(Some(ours)),
         // Temporary credentials end, and their requests carry a token that no key of ours has.
-        None if lookup("AWS_SESSION_TOKEN").is_some() => return Ok(None),
-        None => match pair(lookup, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")? {
-            Some((access_key, secret_key)) => GivenKeys {
-                access_key,
-                secret_key,
-                is_ours: false,
-            },
-            None => return Ok(None),
-        },
-    };
-    Ok(Some(given))
+        None if lookup("AWS_SESSION_TOKEN").is_some() => Ok(None),
+        None => pair(lookup, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"),
+    }
 }
 
-fn pair(
-    lookup: Lookup<'_>,
-    access: &str,
-    secret: &str,
-) -> Result<Option<(String, String)>, Failure> {
+fn pair(lookup: Lookup<'_>, access: &str, secret: &str) -> Result<Option<GivenKeys>, Failure> {
     match (variable(lookup, access)?, variable(lookup, secret)?) {
         (Some(access_key), Some(secret_key)) => {
             check_access_key(access, &access_key)?;
             check_secret_key(secret, &secret_key)?;
-            Ok(Some((access_key, secret_key)))
+            Ok(Some(GivenKeys {
+                access_key,
+                secret_key,
+                is_ours: access.starts_with("RINGFORT_"),
+            }))
         }
         (None, None) => Ok(None),
         (Some(_), None) => Err(Failure::usage(format!(

@@ -4,9 +4,9 @@ mod failover;
 mod unsent;
 
 use crate::commands::admin_args::{AdminArgs, strict};
-use crate::commands::output::{moment, print_json, printable};
+use crate::commands::output::{moment, print_json, printable, success_if};
 use crate::commands::wait::{self, Progress, Verdict};
-use crate::failure::{FAILED, Failure};
+use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::message::GetStatus;
@@ -268,7 +268,7 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
             }
         }
     }
-    Ok(ExitCode::from(if has_failed { FAILED } else { 0 }))
+    Ok(success_if(!has_failed))
 }
 
 /// Waits for one bucket after the other, up to the first that fails. Returns the links, and whether one has.
@@ -288,12 +288,8 @@ async fn wait_for_checks(
             let body = CheckCopies {
                 position: position.get(),
             };
-            client
-                .call(PostCopyCheck {
-                    bucket: bucket.clone(),
-                    body,
-                })
-                .await
+            let bucket = bucket.clone();
+            client.call(PostCopyCheck { bucket, body }).await
         };
         let assess = |copies: CheckedCopies| {
             position.set(Some(copies.position));
@@ -357,13 +353,8 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
 }
 
 async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
-    let mut links = args
-        .admin
-        .call_strict(GetBucketLinks {
-            bucket: args.bucket.clone(),
-        })
-        .await?
-        .links;
+    let listed = links(&args.admin.client()?, Some(&args.bucket)).await;
+    let mut links = listed.map_err(strict)?.links;
     let named = args.to.as_ref();
     links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.destination()));
     if links.is_empty() {
@@ -423,7 +414,7 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
     if args.admin.json {
         print_json(&json!({ "comparisons": reports }))?;
     }
-    Ok(ExitCode::from(if has_faults { FAILED } else { 0 }))
+    Ok(success_if(!has_faults))
 }
 
 const fn in_words(kind: DifferenceKind) -> &'static str {

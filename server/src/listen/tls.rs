@@ -266,16 +266,8 @@ impl WatchedFiles {
         self.rejection = None;
         let judged = self.files.judge(&contents);
         self.tried = contents;
-        match judged {
-            Ok(pair) => {
-                self.problem = None;
-                Some(pair)
-            }
-            Err(problem) => {
-                self.problem = Some(problem);
-                None
-            }
-        }
+        self.problem = judged.as_ref().err().cloned();
+        judged.ok()
     }
 
     fn report_end(&mut self, pair: &Pair, now_s: u64) {

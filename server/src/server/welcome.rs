@@ -181,11 +181,7 @@ fn exports_from_file(data: &Path, endpoint: &Endpoint, region: &str) -> String {
 }
 
 fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
-    let RootKey {
-        access_key,
-        secret_key,
-        ..
-    } = key;
+    let (access_key, secret_key) = (&key.access_key, &key.secret_key);
     let s3 = endpoint.s3.as_deref().unwrap_or_default();
     let verify = endpoint.authority.as_ref();
     let verify = verify.map_or_else(String::new, |path| {

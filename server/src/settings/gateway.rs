@@ -24,9 +24,6 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
 
 /// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or
 /// `with_nothing_else!`. serde's `flatten` cannot do this, because it does not reject unknown keys.
-///
-/// Gateways and nodes store these fields in `settings.json`, and older releases reject keys that they do not know. So a new
-/// field needs `skip_serializing_if`.
 macro_rules! with_gateway_settings {
     ($inner:ident! { $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* } }) => {
         with_gateway_settings! {
@@ -34,152 +31,118 @@ macro_rules! with_gateway_settings {
             /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable:
             /// clients get the certificate for the host name that they request)
             #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             tls_cert: Vec<std::path::PathBuf>,
             /// The private key of each --tls-cert [default: in the same file]
             #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             tls_key: Vec<std::path::PathBuf>,
             /// Serve TLS with a certificate that is generated in --data, for trying it out
             #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             tls_self_signed: Option<bool>,
             /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network
             /// such as 10.0.0.0/8 (repeatable)
             #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             trusted_proxy: Vec<String>,
             /// The region in the signatures of clients [default: us-east-1]
             #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-            #[serde(skip_serializing_if = "Option::is_none")]
             region: Option<String>,
             /// Also accept signatures and new buckets that name another region
             #[arg(long, env = "RINGFORT_ALLOW_ANY_REGION")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             allow_any_region: Option<bool>,
             /// Let clients create buckets with names that AWS keeps for its own features, such as NAME--table-s3
             #[arg(long, env = "RINGFORT_ALLOW_RESERVED_BUCKET_NAMES")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             allow_reserved_bucket_names: Option<bool>,
             /// An origin whose web pages may use the buckets that have no CORS rules; `*` stands for any text (repeatable)
             /// [default: none]
             #[arg(long, env = "RINGFORT_CORS_ORIGIN", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             cors_origin: Vec<String>,
             /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
             #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             base_domain: Vec<String>,
             /// Also accept Signature Version 2, which is less secure
             #[arg(long, env = "RINGFORT_ALLOW_SIGNATURE_V2")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             allow_signature_v2: Option<bool>,
             /// Accept customer-provided encryption keys (SSE-C) from clients without TLS
             #[arg(long, env = "RINGFORT_ALLOW_SSE_C_OVER_HTTP")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             allow_sse_c_over_http: Option<bool>,
             /// Encrypt new objects in buckets without a default of their own: `AES256` or `aws:kms:NAME`. Set it on every gateway
             #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             default_encryption: Option<String>,
             /// Where static websites are served; the port must differ from the S3 port
             #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = $crate::settings::listen_at)]
-            #[serde(deserialize_with = "crate::settings::read_listen_at", skip_serializing_if = "Option::is_none")]
+            #[serde(deserialize_with = "crate::settings::read_listen_at")]
             website_listen: Option<std::net::SocketAddr>,
             /// A domain under which `<bucket>.<domain>` is the bucket's website (repeatable)
             #[arg(long, env = "RINGFORT_WEBSITE_DOMAIN", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             website_domain: Vec<String>,
             /// The object ownership of new buckets: BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter. The last two
             /// enable access control lists [default: BucketOwnerEnforced]
             #[arg(long, env = "RINGFORT_DEFAULT_OBJECT_OWNERSHIP")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             default_object_ownership: Option<String>,
             /// A file with buckets, users and other things to create or update at every start, as with `ringfort apply`
             #[arg(long, env = "RINGFORT_SETUP")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             setup: Option<std::path::PathBuf>,
             /// The key that opens the sealed secrets in --setup
             #[arg(long, env = "RINGFORT_SETUP_KEY_FILE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             setup_key_file: Option<std::path::PathBuf>,
             /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
             #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             oidc_issuer: Vec<String>,
             /// This cluster's client id at the OpenID Connect provider; tokens must be issued for it (repeatable)
             #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
-            #[serde(skip_serializing_if = "Vec::is_empty")]
             oidc_audience: Vec<String>,
             /// A file with the console's client secret at the first --oidc-issuer; a public client needs none
             #[arg(long, env = "RINGFORT_OIDC_CLIENT_SECRET_FILE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             oidc_client_secret_file: Option<std::path::PathBuf>,
             /// The URL at which clients reach S3, for the console's share links [default: the console's host and the S3 port]
             #[arg(long, env = "RINGFORT_PUBLIC_URL")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             public_url: Option<String>,
             /// A file with encryption keys, one NAME:KEY per line; `master` is the key for SSE-S3 and credentials
             #[arg(long, env = "RINGFORT_KMS_KEY_FILE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             kms_key_file: Option<std::path::PathBuf>,
             /// How long a key from a file or Vault is used for objects before it is fetched again [default: 5m]
             #[arg(long, env = "RINGFORT_KMS_CACHE_TIME")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             kms_cache_time: Option<$crate::settings::DurationArg>,
             /// The URL of Vault or OpenBao, whose transit engine then protects the encryption keys
             #[arg(long, env = "RINGFORT_VAULT_ADDRESS")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_address: Option<String>,
             /// A file with the Vault token; it can be replaced at any time [default: the variable VAULT_TOKEN]
             #[arg(long, env = "RINGFORT_VAULT_TOKEN_FILE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_token_file: Option<std::path::PathBuf>,
             /// A PEM file with the authority of Vault's certificate [default: the machine's authorities]
             #[arg(long, env = "RINGFORT_VAULT_CA_FILE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_ca_file: Option<std::path::PathBuf>,
             /// The path of the transit engine [default: transit]
             #[arg(long, env = "RINGFORT_VAULT_MOUNT")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_mount: Option<String>,
             /// The Vault namespace
             #[arg(long, env = "RINGFORT_VAULT_NAMESPACE")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_namespace: Option<String>,
             /// The transit key for new generations of the master key [default: ringfort]
             #[arg(long, env = "RINGFORT_VAULT_MASTER_KEY")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             vault_master_key: Option<String>,
             /// How long a client may stop reading a response before it is disconnected [default: 5m]
             #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             download_stall_timeout: Option<$crate::settings::DurationArg>,
             /// The memory for the bodies of all uploads and downloads, in MiB; at least 32 [default: 32 to 1024, by the machine's memory]
             #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             body_memory_mib: Option<u32>,
             /// The speed to which background work slows down while clients are active, in MiB per second; at least 8. Rebuilds get
             /// twice as much [default: 32]
             #[arg(long, env = "RINGFORT_BACKGROUND_FLOOR_MIB")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             background_floor_mib: Option<u32>,
             /// How often every version's chunks and key are verified; 0: never. Use the same in every process [default: 7d]
             #[arg(long, env = "RINGFORT_VERIFY_INTERVAL")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             verify_interval: Option<$crate::settings::DurationArg>,
             /// Also send this process's audit log to this event target (see `ringfort target`)
             #[arg(long, env = "RINGFORT_AUDIT_TARGET")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             audit_target: Option<String>,
             /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
             #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
-            #[serde(skip_serializing_if = "Option::is_none")]
             lifecycle_day: Option<$crate::settings::DurationArg>,
         }
     };
@@ -191,7 +154,11 @@ macro_rules! with_gateway_settings {
             $(#[$of_struct])*
             struct $name {
                 $($own)*
-                $($(#[$($of_field)*])* pub $field: $container<$value>,)*
+                $(
+                    $(#[$($of_field)*])*
+                    #[serde(skip_serializing_if = "crate::settings::gateway::is_unset")]
+                    pub $field: $container<$value>,
+                )*
             }
         }
 
@@ -203,6 +170,11 @@ macro_rules! with_gateway_settings {
     };
 }
 pub(crate) use with_gateway_settings;
+
+/// An absent setting leaves no key in `settings.json`, because older releases reject the keys that they do not know.
+pub(crate) fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// Defines the struct without adding more settings.
 macro_rules! with_nothing_else {

@@ -2,8 +2,8 @@
 
 use super::failover::{self, Buckets, print_roles};
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, printable};
-use crate::failure::{FAILED, Failure};
+use crate::commands::output::{moment, printable, success_if};
+use crate::failure::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -99,11 +99,7 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
         print_roles(&roles);
     })?;
     let is_handled = args.keep || args.discard || args.fetch.is_some() || entries.is_empty();
-    Ok(ExitCode::from(if is_handled && is_clean(&entries) {
-        0
-    } else {
-        FAILED
-    }))
+    Ok(success_if(is_handled && is_clean(&entries)))
 }
 
 async fn list(args: &UnsentArgs, name: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
@@ -224,26 +220,20 @@ fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
 }
 
-fn print_entry(
-    Entry {
-        bucket,
-        change,
-        file,
-    }: &Entry,
-    names_bucket: bool,
-) {
+fn print_entry(entry: &Entry, names_bucket: bool) {
+    let change = &entry.change;
     let what = match change.kind {
         UnsentKind::Object => format!("object of {} bytes", change.size),
         UnsentKind::DeleteMarker => "delete marker".to_owned(),
         UnsentKind::Labels => "tags, lock or ACL of an object".to_owned(),
     };
-    let end = match (&change.error, file) {
+    let end = match (&change.error, &entry.file) {
         (Some(error), _) => format!(": FAILED: {error}"),
         (None, Some(file)) => format!(": saved as {file}"),
         (None, None) => String::new(),
     };
     if names_bucket {
-        anstream::print!("{}/", printable(bucket));
+        anstream::print!("{}/", printable(&entry.bucket));
     }
     let (key, id, date) = (&change.key, &change.version_id, moment(change.modified_ms));
     anstream::println!(
