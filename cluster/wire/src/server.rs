@@ -23,6 +23,7 @@ use crate::message;
 use crate::metrics;
 use crate::release::Release;
 use crate::socket::{Bypass, Encrypted as _, Stream};
+use crate::task::boxed;
 use crate::tls::{self, TlsError};
 use crate::transport::{ConnectedMember, Service};
 use bytes::Bytes;
@@ -59,6 +60,8 @@ struct Shared {
 ///
 /// # Errors
 /// If the identity is unusable for TLS.
+// Boxed, so that it is compiled here for speed, and not in its caller for size.
+#[boxed]
 pub async fn serve(
     listener: TcpListener,
     identity: &Identity,

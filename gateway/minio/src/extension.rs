@@ -44,6 +44,7 @@ impl Extension {
     ///
     /// # Errors
     /// `NotImplemented` for one that Ringfort lacks; `InvalidArgument` for an invalid value.
+    #[inline]
     pub fn of(routed: &RoutedRequest, headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         let operation = routed.operation;
         for (name, _) in routed.query.iter() {
