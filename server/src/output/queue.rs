@@ -15,6 +15,8 @@ const BATCH_BYTES_MAX: usize = 4_096;
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// The pause while a non-blocking sink is full.
 const RETRY_AFTER: Duration = Duration::from_millis(2);
+/// Lines that follow each other within this time are gathered for as long, so that they share a wake-up and a write.
+const GATHER_FOR: Duration = Duration::from_millis(2);
 const TOO_SLOW: &str = "its reader has stalled or is too slow";
 
 /// Makes the line that tells a recovered sink how many it has missed, and why.
@@ -119,7 +121,11 @@ impl Queue {
                 if state.gap_since.is_some() {
                     self.filled.wait_for(&mut state, PROBE_EVERY);
                 } else {
+                    let idle_since = Instant::now();
                     self.filled.wait(&mut state);
+                    if idle_since.elapsed() < GATHER_FOR {
+                        MutexGuard::unlocked(&mut state, || std::thread::sleep(GATHER_FOR));
+                    }
                 }
             }
             state.writing_since = Some(Instant::now());
