@@ -19,18 +19,13 @@ const ID_BYTES_MAX: usize = 256;
 
 /// Collects what a request asks. The default has no id.
 #[derive(Default)]
-pub struct Invocation(Option<blake3::Hasher>);
+pub struct Invocation(Option<Box<blake3::Hasher>>);
 
 impl Invocation {
     /// Begins with the client's id.
     #[must_use]
     pub fn new(id: &[u8]) -> Self {
-        Self(
-            (1..=ID_BYTES_MAX)
-                .contains(&id.len())
-                .then(blake3::Hasher::new),
-        )
-        .with(id)
+        Self((1..=ID_BYTES_MAX).contains(&id.len()).then(Box::default)).with(id)
     }
 
     /// Adds a field, prefixed with its length so that field boundaries are unambiguous.

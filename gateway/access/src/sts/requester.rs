@@ -39,7 +39,7 @@ pub async fn signer(
     let signing_key = signing_key.map_err(|error| refusal(&error.into()))?;
     let opened = token::open(&signing_key, token).ok_or(ErrorCode::InvalidToken)?;
     let turn = catalog.turn();
-    let key = Arc::new(session(catalog, &signing_key, opened, key_id, now_ms).await?);
+    let key = Arc::new(Box::pin(session(catalog, &signing_key, opened, key_id, now_ms)).await?);
     sessions.insert(hash, (turn, Arc::clone(&key)));
     Ok(key)
 }

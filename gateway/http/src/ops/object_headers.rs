@@ -55,7 +55,7 @@ impl RequestContext {
                 continue;
             }
             let read = self.access_for(*operation, key, version);
-            let context = self.context(bucket, &read, Some(head)).await?;
+            let context = Box::pin(self.context(bucket, &read, Some(head))).await?;
             if self
                 .permit(bucket, &read, &bucket.sharing.list, &context)
                 .is_err()

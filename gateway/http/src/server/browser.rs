@@ -14,6 +14,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::route::bucket_of;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// Answers a CORS preflight request. Browsers send it without credentials.
@@ -50,6 +51,7 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
 }
 
 /// The bucket whose CORS rules apply to a name. A snapshot has those of its bucket.
+#[boxed]
 async fn bucket_with_rules(
     gateway: &Gateway,
     name: &BucketName,

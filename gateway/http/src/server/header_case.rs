@@ -4,7 +4,7 @@
 //! supply them, so each thread has it parse a request with the names.
 
 use futures_util::FutureExt as _;
-use http::{Extensions, Request, Response};
+use http::{Extensions, HeaderName, Request, Response, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -41,25 +41,39 @@ const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
     Vary:\r\n\
     \r\n";
 
+/// Most responses have no other names from the sample. They include those that hyper may add.
+#[rustfmt::skip]
+static USUAL: [HeaderName; 9] = [
+    header::CONTENT_LENGTH, header::CONTENT_TYPE, header::ETAG, header::LAST_MODIFIED, header::ACCEPT_RANGES, header::SERVER,
+    header::CONNECTION, header::DATE, header::TRANSFER_ENCODING,
+];
+
 thread_local! {
     // Each response needs a clone, which counts a reference for every name. Threads would contend for a shared count.
-    static SPELLINGS: Extensions = parse_sample();
+    static SPELLINGS: [Extensions; 2] = [false, true].map(parse_sample);
 }
 
 /// Makes hyper write the response's header names in AWS's case.
 pub(super) fn with_aws_case<B>(mut response: Response<B>) -> Response<B> {
-    let spellings = SPELLINGS.with(Extensions::clone);
+    let is_usual = |name: &HeaderName| name.as_str().starts_with("x-") || USUAL.contains(name);
+    let only_usual = response.headers().keys().all(is_usual);
+    let spellings = SPELLINGS.with(|it| it[usize::from(only_usual)].clone());
     response.extensions_mut().extend(spellings);
     response
 }
 
-fn parse_sample() -> Extensions {
+fn parse_sample(only_usual: bool) -> Extensions {
+    let is_wanted = |line: &&str| match line.split_once(':') {
+        Some((name, _)) if only_usual => USUAL.iter().any(|it| *it == *name),
+        _ => true,
+    };
+    let sample = String::from_iter(SAMPLE.split_inclusive('\n').filter(is_wanted));
     let parsed = Cell::new(Extensions::new());
     let service = service_fn(|request: Request<Incoming>| {
         parsed.set(request.into_parts().0.extensions);
         std::future::pending::<Result<Response<String>, Infallible>>()
     });
-    let stream = tokio::io::join(SAMPLE.as_bytes(), Vec::<u8>::new());
+    let stream = tokio::io::join(sample.as_bytes(), Vec::<u8>::new());
     // The stream is always ready, so one poll reaches the service. How the connection ends does not matter.
     let _ = http1::Builder::new()
         .preserve_header_case(true)

@@ -56,7 +56,8 @@ pub(super) async fn answer(
 ) -> Result<http::Response<OutgoingBody>, Infallible> {
     let random = gateway.coordinator().environment().random_id();
     let origin = Origin::of(peer, request.headers(), &gateway.config().trusted_proxies);
-    let audit = RequestLog {
+    // Boxed: it travels with the answer, which is moved many times.
+    let audit = Box::new(RequestLog {
         request_id: hex::encode_upper(&random[..8]),
         peer: peer_text,
         origin: *origin.as_ref().unwrap_or(&Origin::without_headers(peer)),
@@ -64,7 +65,7 @@ pub(super) async fn answer(
         path: request.uri().path().to_owned(),
         is_control: control::is_control(request.uri().path(), request.headers()),
         ..RequestLog::default()
-    };
+    });
     let mark = connection.mark();
     let in_flight = InFlight::request();
     // hyper sends no 100 Continue if there is no body to ask for. botocore then misreads the *next* answer on the connection and
@@ -110,7 +111,7 @@ async fn respond(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     request: Request<hyper::body::Incoming>,
-    mut audit: RequestLog,
+    mut audit: Box<RequestLog>,
     odd_origin: Option<S3Error>,
     (mark, in_flight): (super::guard::ActiveRequest, InFlight),
 ) -> http::Response<OutgoingBody> {

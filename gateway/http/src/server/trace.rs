@@ -24,7 +24,7 @@ thread_local! {
 
 /// A request whose answer is on its way. It ends when this is dropped.
 pub(super) struct Answering {
-    pub(super) log: RequestLog,
+    pub(super) log: Box<RequestLog>,
     pub(super) gateway: Arc<Gateway>,
     pub(super) client_wait: Option<WaitGuard>,
 }
