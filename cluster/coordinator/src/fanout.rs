@@ -83,13 +83,10 @@ impl<R> Answers<R> {
     ///
     /// Asks the reserve once the other replicas have all answered, or are late.
     pub(super) async fn next(&mut self) -> Option<Answer<R>> {
-        if let Some(reserve) = &mut self.reserve
+        if let Some(reserve) = &self.reserve
             && self.awaited > 0
             && let Ok(answer) = timeout_at(reserve.due, self.receiver.recv()).await
         {
-            reserve
-                .heard
-                .extend(answer.as_deref().map(|(from, _)| *from));
             return answer.map(|answer| self.taken(*answer));
         }
         if let Some(reserve) = self.reserve.take() {
@@ -100,6 +97,9 @@ impl<R> Answers<R> {
 
     fn taken(&mut self, answer: Answer<R>) -> Answer<R> {
         self.awaited -= 1;
+        if let Some(reserve) = &mut self.reserve {
+            reserve.heard.push(answer.0);
+        }
         answer
     }
 

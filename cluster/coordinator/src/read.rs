@@ -191,7 +191,11 @@ impl Coordinator {
         answers.wait_for_first_calls().await;
         loop {
             let until = hedge.unwrap_or(deadline);
-            let Ok(answer) = timeout_at(until, answers.next()).await else {
+            let answer = match answers.ready() {
+                None => timeout_at(until, answers.next()).await,
+                arrived => Ok(arrived),
+            };
+            let Ok(answer) = answer else {
                 // A second copy of the body would only lengthen the queue that the first is in.
                 if hedge.is_some()
                     && until < deadline

@@ -226,27 +226,31 @@ fn requests(operation: &'static str, status: u16) -> Counter {
 /// counting. A process installs its recorder once, before anything counts.
 struct MetricCache<K, S>(RwLock<BTreeMap<K, S>>);
 
-impl<K: Ord, S: Clone> MetricCache<K, S> {
+impl<K: Ord, S> MetricCache<K, S> {
     const fn new() -> Self {
         Self(RwLock::new(BTreeMap::new()))
     }
 
-    fn get(&self, labels: K, find: impl FnOnce() -> S) -> S {
-        let kept = self.0.read().get(&labels).cloned();
-        kept.unwrap_or_else(|| self.0.write().entry(labels).or_insert_with(find).clone())
+    fn with(&self, labels: K, find: impl FnOnce() -> S, count: impl FnOnce(&S)) {
+        if let Some(series) = self.0.read().get(&labels) {
+            return count(series);
+        }
+        count(self.0.write().entry(labels).or_insert_with(find));
     }
 }
 
 /// One request answered.
 pub fn request_done(operation: &'static str, status: u16, took: Duration) {
     static SERIES: MetricCache<(u16, &str), (Counter, Histogram)> = MetricCache::new();
-    let (count, seconds) = SERIES.get((status, operation), || {
+    let find = || {
         let seconds = histogram!(REQUEST_SECONDS, "operation" => operation);
         (requests(operation, status), seconds)
+    };
+    SERIES.with((status, operation), find, |(count, seconds)| {
+        count.increment(1);
+        seconds.record(took.as_secs_f64());
     });
-    count.increment(1);
     crate::traffic::count_request(operation, status, took);
-    seconds.record(took.as_secs_f64());
 }
 
 /// Bytes of a request's body.
@@ -265,7 +269,7 @@ fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {
     static SERIES: MetricCache<(&str, &str), Counter> = MetricCache::new();
     if bytes > 0 {
         let find = || counter!(name, "operation" => operation);
-        SERIES.get((name, operation), find).increment(bytes);
+        SERIES.with((name, operation), find, |it| it.increment(bytes));
     }
 }
 
@@ -290,23 +294,24 @@ pub fn answer_cut() {
 }
 
 /// Raises a gauge by one until it is dropped.
-pub struct InFlight(Gauge);
+pub struct InFlight(&'static Gauge);
 
 impl InFlight {
     /// One more of [`REQUESTS_IN_FLIGHT`].
     #[must_use]
     pub fn request() -> Self {
         static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
-        Self::new(SERIES.clone())
+        Self::new(&SERIES)
     }
 
     /// One more of [`CONNECTIONS`].
     #[must_use]
     pub fn connection() -> Self {
-        Self::new(gauge!(CONNECTIONS))
+        static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(CONNECTIONS));
+        Self::new(&SERIES)
     }
 
-    fn new(count: Gauge) -> Self {
+    fn new(count: &'static Gauge) -> Self {
         count.increment(1.0);
         Self(count)
     }
@@ -326,9 +331,11 @@ mod tests {
     #[test]
     fn a_series_is_found_once_for_its_labels() {
         let kept: MetricCache<u16, char> = MetricCache::new();
-        assert_eq!(kept.get(200, || 'a'), 'a');
-        assert_eq!(kept.get(404, || 'b'), 'b');
-        assert_eq!(kept.get(200, || 'c'), 'a');
+        let mut counted = String::new();
+        for (status, series) in [(200, 'a'), (404, 'b'), (200, 'c')] {
+            kept.with(status, || series, |it| counted.push(*it));
+        }
+        assert_eq!(counted, "aba");
     }
 
     #[test]

@@ -55,8 +55,9 @@ impl RequestLog {
         let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
         let own = timings.waited[Wait::Client as usize] + timings.waited[Wait::RateLimit as usize];
         drop(timings);
+        let took = self.took();
         // A second, and another for each 20 MB.
-        let is_slow = micros(self.took()) >= 1_000_000 + self.bytes / 20;
+        let is_slow = micros(took) >= 1_000_000 + self.bytes / 20;
         let severity = match (self.status, &cause) {
             _ if obstacle == Some(Obstacle::RateLimit) => Severity::Refused,
             (500 | 503, _) | (_, Some(_)) => Severity::Failed,
@@ -69,7 +70,7 @@ impl RequestLog {
             is_signed: self.signer.is_some(),
             status: if is_cut { 500 } else { self.status },
             obstacle,
-            held: self.took().saturating_sub(own),
+            held: took.saturating_sub(own),
             cause: cause.as_deref().unwrap_or(self.code),
         });
         let rank = match is_slow || severity != Severity::Slow {

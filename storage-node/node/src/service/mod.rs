@@ -48,7 +48,7 @@ impl Service for Node {
             return Box::pin(std::future::ready(Err(refused)));
         }
         let (node, timer) = (self.clone(), self.time_served(&request));
-        let share = share_of(&request).zip(self.coordinator());
+        let share = share_of(&request).and_then(|share| Some((share, self.coordinator()?)));
         // The future of `answer` is as large as the largest request needs. The frequent ones get small futures of their own.
         let work: BoxFuture<Answer> = match request {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
