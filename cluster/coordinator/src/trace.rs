@@ -35,10 +35,20 @@ impl Tracer {
         self.counts[severity as usize].fetch_add(1, Relaxed)
     }
 
-    /// Offers a request to the watches. Never waits for a reader.
-    pub fn record(&self, request: &mut TracedRequest, seen: &TraceTotals, kept: Option<Severity>) {
+    /// Offers a request to the watches. Never waits for a reader. `complete` adds what neither filters nor sums need.
+    pub fn record(
+        &self,
+        request: &mut TracedRequest,
+        seen: &TraceTotals,
+        kept: Option<Severity>,
+        complete: impl FnOnce(&mut TracedRequest),
+    ) {
         let mut unsent = self.unsent.lock();
-        request.gateway.clone_from(&unsent.gateway);
+        let mut pages = unsent.pages.iter();
+        if kept.is_some() || pages.any(|(query, page)| page.would_copy(query, request)) {
+            request.gateway.clone_from(&unsent.gateway);
+            complete(request);
+        }
         for (query, page) in &mut unsent.pages {
             page.add(query, request, seen);
         }

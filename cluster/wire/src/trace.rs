@@ -28,7 +28,7 @@ impl TraceQuery {
             && is(&self.key, &|key| request.key.starts_with(key))
             && is(&self.caller, &|caller| callers().contains(&caller))
             && is(&self.status, &|it| has_status(it.trim_end_matches('x')))
-            && request.totals.took_us() / 1_000 >= self.slower_than_ms.unwrap_or(0)
+            && (self.slower_than_ms).is_none_or(|ms| request.totals.took_us() / 1_000 >= ms)
     }
 }
 
@@ -59,6 +59,11 @@ impl TraceTotals {
 }
 
 impl TracePage {
+    /// Whether [`Self::add`] would copy the request, and not only count it.
+    pub fn would_copy(&self, query: &TraceQuery, request: &TracedRequest) -> bool {
+        query.by.is_none() && self.requests.len() < PAGE_MAX && query.matches(request)
+    }
+
     /// Adds a request if it matches. A long request comes several times, so sums leave out what they have `seen` of it.
     pub fn add(&mut self, query: &TraceQuery, request: &TracedRequest, seen: &TraceTotals) {
         let mut rest = (*seen != TraceTotals::default()).then(|| request.totals.clone());
@@ -82,9 +87,10 @@ impl TracePage {
         if self.sums.len() > PAGE_MAX {
             let mut sums = Vec::from_iter(std::mem::take(&mut self.sums));
             sums.sort_by_cached_key(|(_, sum)| Reverse(sum.took_us()));
-            self.sums.extend(sums.drain(..PAGE_MAX / 2));
+            self.sums = sums.drain(..PAGE_MAX / 2).collect();
+            let others = self.sums.entry("(others)".to_owned()).or_default();
             for (_, sum) in sums {
-                self.add_sum("(others)".to_owned(), &sum);
+                others.combine(&sum, u64::saturating_add);
             }
         }
     }
@@ -184,7 +190,9 @@ mod tests {
             let mut page = TracePage::default();
             for key in 0..3_000_usize {
                 let request = request(if key.is_multiple_of(10) { 9_999 } else { key }, 200);
+                let copies = page.requests.len() + usize::from(page.would_copy(&query, &request));
                 page.add(&query, &request, &TraceTotals::default());
+                assert_eq!(page.requests.len(), copies);
             }
             page.merge(page.clone());
             assert_eq!(page.matched(), 6_000);

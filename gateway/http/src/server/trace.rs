@@ -98,17 +98,7 @@ impl RequestLog {
 
     /// Describes the request, and offers it to the watches.
     fn trace(&self, to: &Coordinator, status: u16, kept: Option<Severity>) -> TracedRequest {
-        let (mut it, layout, mut timings) = (SPARE.take(), to.layout(), self.timeline.0.lock());
-        let name = |disk: &DiskId| {
-            let node = layout.as_ref().and_then(|layout| layout.node_of(*disk));
-            let id = u128::from_be_bytes(disk.0) >> 96;
-            format!("{}/{id:08x}", node.map_or("", |it| it.name.as_str()))
-        };
-        it.cause = String::from_iter(timings.cause.as_deref().unwrap_or("").chars().take(600));
-        if !it.cause.is_empty() && !timings.failed_disks.is_empty() {
-            let disks = Vec::from_iter(timings.failed_disks.iter().take(6).map(name));
-            it.cause += &format!(" (calls to {} failed)", disks.join(", "));
-        }
+        let (mut it, mut timings) = (SPARE.take(), self.timeline.0.lock());
         let (signer, bucket, key) = (self.signer.as_ref(), &self.bucket, &self.key);
         for (field, text) in [
             (&mut it.id, self.request_id.as_str()),
@@ -125,16 +115,29 @@ impl RequestLog {
         if let Some(signer) = signer {
             it.caller.extend(["/", signer.user_name()]);
         }
-        (it.at_ms, it.status) = (to.environment().now_ms(), status);
-        it.slowest_disk = timings.slowest.map(|it| name(&it.1)).unwrap_or_default();
-        it.slowest_call_us = timings.slowest.map_or(0, |it| micros(it.0));
+        it.status = status;
         it.totals = TraceTotals {
             requests: u64::from(status > 0),
             errors: u64::from(status >= 400),
             bytes: self.bytes,
             spent_us: timings.divide(self.took()),
         };
-        to.tracer().record(&mut it, &self.traced, kept);
+        to.tracer().record(&mut it, &self.traced, kept, |it| {
+            let layout = to.layout();
+            let name = |disk: &DiskId| {
+                let node = layout.as_ref().and_then(|layout| layout.node_of(*disk));
+                let id = u128::from_be_bytes(disk.0) >> 96;
+                format!("{}/{id:08x}", node.map_or("", |it| it.name.as_str()))
+            };
+            it.cause = String::from_iter(timings.cause.as_deref().unwrap_or("").chars().take(600));
+            if !it.cause.is_empty() && !timings.failed_disks.is_empty() {
+                let disks = Vec::from_iter(timings.failed_disks.iter().take(6).map(name));
+                it.cause += &format!(" (calls to {} failed)", disks.join(", "));
+            }
+            it.slowest_disk = timings.slowest.map(|it| name(&it.1)).unwrap_or_default();
+            it.slowest_call_us = timings.slowest.map_or(0, |it| micros(it.0));
+            it.at_ms = to.environment().now_ms();
+        });
         it
     }
 }
