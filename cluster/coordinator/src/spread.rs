@@ -16,6 +16,7 @@ const UNEVEN_INLINE_MAX_BYTES: usize = 4 * 1024;
 const EVEN_PERCENT: usize = 125;
 /// How many shards are placed, over all the ids that are tried for a new bucket.
 const PLACEMENTS_MAX: u16 = 8_192;
+const CACHED_LIMITS_MAX: usize = 4_096;
 
 /// How a layout divides new `STANDARD` chunks among its disks.
 pub struct DiskShares {
@@ -110,8 +111,13 @@ impl Coordinator {
     pub fn inline_max_of(&self, bucket: BucketRef) -> usize {
         let usual = self.inline_max();
         self.view().map_or(usual, |view| {
-            view.shares()
-                .inline_max(&view.layout, bucket.id, bucket.shard_count, usual)
+            let (id, shards, mut limits) =
+                (bucket.id, bucket.shard_count, view.inline_limits.lock());
+            if limits.len() >= CACHED_LIMITS_MAX {
+                limits.clear();
+            }
+            let compute = || view.shares().inline_max(&view.layout, id, shards, usual);
+            *limits.entry((id.0, shards)).or_insert_with(compute)
         })
     }
 

@@ -1,6 +1,7 @@
 //! The layout as requests use it: which replicas hold a row or chunk, and on which node each is.
 
 use super::{BucketRef, Coordinator, DiskShares, WriteError};
+use parking_lot::Mutex;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement;
@@ -25,6 +26,8 @@ pub(super) struct ClusterView {
     /// The nodes in this process's zone.
     neighbours: BTreeSet<NodeId>,
     shares: OnceLock<DiskShares>,
+    /// By a bucket's id and number of shards. Computing one places all its shards.
+    pub(super) inline_limits: Mutex<BTreeMap<([u8; 16], u16), usize>>,
     first_used: Instant,
 }
 
@@ -85,6 +88,7 @@ impl ClusterView {
             node_of_disk,
             neighbours,
             shares: OnceLock::new(),
+            inline_limits: Mutex::default(),
             first_used: Instant::now(),
         }
     }
