@@ -179,13 +179,12 @@ impl FeedLog {
         Ok(self.mark().await?.record.unwrap_or_default().first)
     }
 
-    /// The place after the last batch, at some time during the call. All batches before `known` must have been written.
+    /// [`FeedLog::first`], and the place after the last batch at some time during the call. All before `known` must have been written.
     #[boxed]
-    pub async fn end(&self, known: u64) -> Result<LogPosition, CatalogError> {
-        let mut first = self.first().await?;
+    pub async fn bounds(&self, known: u64) -> Result<(u64, LogPosition), CatalogError> {
+        let (era, mut low) = (self.era, known);
         loop {
             // All batches before `low` were written, and the one at `high` was not found.
-            let mut low = first.max(known);
             let (mut high, mut step) = (low, 1_u64);
             while self.holds(high).await? {
                 (low, high) = (high + 1, high.saturating_add(step));
@@ -199,13 +198,11 @@ impl FeedLog {
                     high = middle;
                 }
             }
-            first = self.first().await?;
+            let first = self.first().await?;
             if first <= low {
-                return Ok(LogPosition {
-                    era: self.era,
-                    batch: low,
-                });
+                return Ok((first, LogPosition { era, batch: low }));
             }
+            low = first;
         }
     }
 

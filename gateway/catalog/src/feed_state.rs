@@ -208,7 +208,7 @@ impl Catalog {
         wanted.retain(|name| feed.subscription(name).is_none());
         if !wanted.is_empty() {
             // Read before any change can be checked against the new generation.
-            let start = self.feed_log(record.id).end(0).await?;
+            let (_, start) = self.feed_log(record.id).bounds(0).await?;
             let began_ms = self.nodes_now_ms().await;
             feed.subscriptions
                 .extend(wanted.into_iter().map(|name| Subscription {

@@ -271,8 +271,8 @@ impl Publisher {
             if let Some(known) = tail.filter(|it| it.era == log.era()) {
                 return Ok(known.batch);
             }
-            let end = log.end(0).await?.batch;
-            let from = end.saturating_sub(LOOK_BACK).max(log.first().await?);
+            let (first, end) = log.bounds(0).await?;
+            let from = end.batch.saturating_sub(LOOK_BACK).max(first);
             self.state.lock().recent.restart();
             self.catch_up(log, from, tail).await?;
         }

@@ -80,7 +80,7 @@ impl Feeds {
         // The log ends at or after every cursor, so an idle one needs no search.
         let of_era = cursors.iter().filter(|it| it.next.era == log.era());
         let known = of_era.map(|it| it.next.batch).max().unwrap_or(0);
-        let (first, end) = (log.first().await?, log.end(known).await?);
+        let (first, end) = log.bounds(known).await?;
         let mut subscriptions = Vec::new();
         for (subscription, progress) in bucket.feed.subscriptions.iter().zip(cursors) {
             let name = &subscription.name;
@@ -132,7 +132,7 @@ impl Feeds {
         if !disks.is_empty() {
             self.scan_outboxes(id, &disks, u64::MAX).await?;
         }
-        self.catalog().feed_log(id).end(0).await
+        Ok(self.catalog().feed_log(id).bounds(0).await?.1)
     }
 
     /// The subscriptions of all buckets that have not delivered their whole log, as [`Feeds::run`] last saw them. Reads nothing.

@@ -158,10 +158,10 @@ impl Feeds {
         let survey = self.recent_survey().await;
         let is_published = survey.and_then(|it| it.published_before_ms(bucket)) > Some(end_ms);
         // The last events may have been published since the log was found empty.
-        let log = self.catalog().feed_log(bucket.id);
+        let (first, end) = self.catalog().feed_log(bucket.id).bounds(0).await?;
         // Its subscriptions' gaps stay on record until an operator accepts them.
         if !is_published
-            || log.end(0).await?.batch > log.first().await?
+            || end.batch > first
             || !self.subscriptions_of(owner).await?.is_empty()
         {
             return Ok(Some(

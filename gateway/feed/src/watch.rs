@@ -124,7 +124,7 @@ impl Feeds {
                 let log = self.catalog().feed_log(bucket.reference.id);
                 let batch = match start {
                     Start::Oldest => log.first().await?,
-                    _ => log.end(0).await?.batch,
+                    _ => log.bounds(0).await?.1.batch,
                 };
                 let cursor = Cursor {
                     bucket: bucket.reference.id,

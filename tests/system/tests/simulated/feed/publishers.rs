@@ -134,6 +134,10 @@ fn a_batch_in_a_trimmed_place_does_not_count() {
         paused.release();
         pass_ms(1_000).await;
         assert_eq!(store.log().await, [late]);
+        for known in 0..=2 {
+            let (first, end) = log.bounds(known).await.unwrap();
+            assert_eq!((first, end.batch), (1, 2), "searching from {known}");
+        }
         assert_eq!(
             behind.next(Duration::ZERO).await,
             Err(WatchError::Gap(Gap::Expired))
