@@ -1,7 +1,7 @@
 //! The leader's shared job: it compares the sites when something has changed or was sent, and gives every bucket its link.
 //!
-//! An idle gateway reads one register every five seconds. A leader's also lists the registers of its items, more rarely if there are
-//! thousands.
+//! Every five seconds, if the catalog has changed, a gateway reads one register. A leader's also lists the registers of its items, more
+//! rarely if there are thousands.
 
 use crate::inventory::listing_digest;
 use crate::record::{Pair, Pairing};
@@ -16,6 +16,7 @@ use ringfort_jobs::{
 };
 use ringfort_kms::Fingerprint;
 use ringfort_replication::SITE_REMOTE;
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::sync::atomic::Ordering;
@@ -46,6 +47,7 @@ pub(crate) enum Task {
 struct SiteJob {
     sites: Sites,
     pairing: CachedPoll<Option<Pairing>>,
+    listing: CachedPoll<Vec<(String, Ballot)>>,
     next_listing: Mutex<Instant>,
 }
 
@@ -121,7 +123,8 @@ impl SiteJob {
         if !may_list {
             return Ok(false);
         }
-        let listed = sites.catalog.list_mirrored().await?;
+        let query = sites.catalog.list_mirrored();
+        let listed = self.listing.get(&sites.catalog, query).await?;
         let count = u32::try_from(listed.len()).unwrap_or(u32::MAX);
         *self.next_listing.lock() = Instant::now() + PAUSE_PER_REGISTER * count;
         let has_sent = sites.shared.gate.has_sent.load(Ordering::SeqCst);
@@ -159,6 +162,7 @@ impl Sites {
         let job = SiteJob {
             sites: self.clone(),
             pairing: CachedPoll::default(),
+            listing: CachedPoll::default(),
             next_listing: Mutex::new(Instant::now()),
         };
         schedule(job, self.environment()).await;
