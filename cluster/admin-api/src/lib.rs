@@ -18,7 +18,7 @@ pub mod damage;
 pub mod doctor;
 pub mod endpoint;
 pub mod failover;
-pub mod failure;
+mod failure;
 pub mod feed;
 pub mod figures;
 pub mod finding;
