@@ -67,8 +67,14 @@ mod tests {
             ("bucket a: not enough replicas: n2 is down", NoQuorum),
             ("bucket a: the disks are full", DisksFull),
             ("404 NoSuchBucket", NoDestination),
-            ("versioning is no longer enabled at the destination", NoDestination),
-            ("a process of another cluster answers at this address", AnotherCluster),
+            (
+                "versioning is no longer enabled at the destination",
+                NoDestination,
+            ),
+            (
+                "a process of another cluster answers at this address",
+                AnotherCluster,
+            ),
             ("its current step neither moves data nor fails", Hang),
             ("403 AccessDenied", Other),
         ] {

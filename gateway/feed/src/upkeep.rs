@@ -160,10 +160,7 @@ impl Feeds {
         // The last events may have been published since the log was found empty.
         let (first, end) = self.catalog().feed_log(bucket.id).bounds(0).await?;
         // Its subscriptions' gaps stay on record until an operator accepts them.
-        if !is_published
-            || end.batch > first
-            || !self.subscriptions_of(owner).await?.is_empty()
-        {
+        if !is_published || end.batch > first || !self.subscriptions_of(owner).await?.is_empty() {
             return Ok(Some(
                 end_ms.max(self.now_ms()) + REMOVED_KEPT_MS / SLACK_SHARE,
             ));

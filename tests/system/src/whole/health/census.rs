@@ -65,6 +65,16 @@ pub(super) async fn inventory(run: Run<'_>) -> Result<Inventory, String> {
     Ok(Inventory::new(run.clients, names.collect()))
 }
 
+/// Removes the lifecycle rules of all other buckets.
+pub(in crate::whole) async fn keep_rules_of(run: Run<'_>, kept: &[&str]) -> Result<(), String> {
+    let names = buckets(&*gateway(run)?).await?;
+    let names = names.iter().map(|it| it.as_str().to_owned());
+    let others = names.filter(|it| !kept.contains(&it.as_str())).collect();
+    Inventory::new(run.clients, others)
+        .remove_lifecycle_rules()
+        .await
+}
+
 /// All versions of all buckets.
 pub(super) async fn versions(run: Run<'_>) -> Result<Vec<Counted>, String> {
     let (gateway, mut versions) = (gateway(run)?, Vec::new());

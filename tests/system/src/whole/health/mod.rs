@@ -18,6 +18,7 @@ mod stage;
 mod unserved;
 
 pub use census::VersionName;
+pub(super) use census::keep_rules_of;
 pub use checker::Checker;
 pub use unserved::Unserved;
 
@@ -109,10 +110,7 @@ impl Health {
         }
         let is_damaged = report.faults.keys().any(|fault| fault.destroys());
         let mut stage = Stage::new(run, self, is_damaged);
-        census::inventory(run)
-            .await?
-            .remove_lifecycle_rules()
-            .await?;
+        keep_rules_of(run, &[]).await?;
         report.check(Promise::ReportClears, stage.await_green().await);
         if report.violations.is_empty() {
             let nothing = BTreeSet::new();

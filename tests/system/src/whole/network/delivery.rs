@@ -1,7 +1,7 @@
 //! Carries one request and its answer through the network's faults.
 
-use super::{End, Network};
 use super::process::{GATEWAYS_FROM, Life, peer, short};
+use super::{End, Network};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;

@@ -23,7 +23,8 @@ use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::focus::Focus;
-use crate::whole::objects::equip;
+use crate::whole::health::keep_rules_of;
+use crate::whole::objects::{MAIN, equip};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
@@ -444,6 +445,8 @@ impl Part for Pair {
             if !self.mode.pairs_sites() {
                 return Ok(());
             }
+            // The other buckets have had their checks, and their rules would scan them every two seconds.
+            keep_rules_of(run, &[MAIN, BUCKET]).await?;
             let operated = Box::pin(Mirror::new(self, run)?.run()).await;
             self.report(operated, report);
             self.unlink(run).await
