@@ -23,6 +23,7 @@ mod receive;
 mod ringfort;
 mod send;
 mod status;
+mod tasks;
 
 pub use error::ReplicationError;
 pub use link::gate::{Gate, SITE_REMOTE, SITE_REVISION, site_destination};

@@ -17,6 +17,9 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, HashSet};
 
+/// How many keys that may differ are remembered, or looked at together.
+pub(crate) const SUSPECTS_MAX: usize = 32;
+
 /// Consecutive keys, and the last of the page unless it is the last page.
 type Page = (Vec<KeyHistory>, Option<String>);
 

@@ -2,7 +2,7 @@
 //!
 //! A check needs no lease, and writes nothing at the destination. It records what it finds, and may ask for a copy.
 
-use crate::check::compare::PairedPage;
+use crate::check::compare::{PairedPage, SUSPECTS_MAX};
 use crate::check::faults::{Fault, FaultKind};
 use crate::error::shorten;
 use crate::link::Link;
@@ -10,7 +10,6 @@ use crate::link::check_record::{CheckRecord, Findings, REPLACED};
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::link::record::{LinkIncarnation, LinkName, to_position};
-use crate::mirror::record::SUSPECTS_MAX;
 use crate::protocol::capability::Capability;
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};

@@ -1,7 +1,7 @@
 //! The changes of role that an operator makes at one site: standing by, promoting, and clearing. Each is safe to repeat.
 
-use super::run_all;
 use crate::configure::{deletes_versions, with_rule};
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, SITE_REMOTE, StoredRemote, site_destination};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

@@ -5,12 +5,12 @@
 
 use super::commands::{has_rule, peer_of};
 use super::record::Coverage;
-use super::run_all;
 use crate::link::Link;
 use crate::link::record::LinkName;
 use crate::protocol::capability::Capability;
 use crate::receive::request::read_message;
 use crate::status::SurveyedLink;
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::replication::CopyFaults;

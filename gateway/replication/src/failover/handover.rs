@@ -5,10 +5,11 @@
 
 use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
-use super::run_all;
 use crate::link::record::{LinkName, to_position};
+use crate::mirror::round::Delay;
 use crate::ringfort::exact::DELETION_REFUSED;
 use crate::status::SurveyedLink;
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
@@ -29,15 +30,6 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 const COMPARE_MAX: Duration = Duration::from_secs(10);
 const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: run `ringfort layout apply --level 5` at both sites";
 const POLL_EVERY: Duration = Duration::from_millis(50);
-
-/// Why a try has not ended the switch, worst first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Delay {
-    /// Waiting will not help.
-    Refused(String),
-    Blocked(String),
-    Waiting(String),
-}
 
 impl Replicator {
     /// Tries once to hand buckets over to their copies.

@@ -1,8 +1,8 @@
 //! What every gateway does about roles in the background. All of it is safe to do twice, so it needs no lease.
 
 use super::record::ROLES;
-use super::run_all;
 use crate::link::record::{LINKS, LinkName};
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, CachedPoll, RoleState};

@@ -1,7 +1,7 @@
 //! What a site has heard about a bucket from the other, and what it shows of a role. It changes too often for the bucket's record.
 
 use super::decide::Seat;
-use super::run_all;
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind, UnsentCount};

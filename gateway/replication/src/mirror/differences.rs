@@ -1,12 +1,12 @@
 //! Finds the keys that read differently at the follower, and says why. Changes nothing.
 
 use crate::check::compare::{PairedPage, summary, to_entry};
-use crate::failover::run_all;
 use crate::link::Link;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::protocol::survey::{CopyFacts, ORIGINS_MAX};
 use crate::receive::survey::inspect;
 use crate::ringfort::plan::rename_null;
+use crate::tasks::run_all;
 use crate::{Capability, ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;

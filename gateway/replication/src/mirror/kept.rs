@@ -1,33 +1,21 @@
 //! Finds a follower's *kept copies*: the versions that the leader has had, and no longer has.
 
 use crate::check::compare::to_entry;
-use crate::failover::run_all;
 use crate::link::key::KeyTask;
+use crate::receive::survey::was_exchanged;
+use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::UnsentKind;
 use ringfort_catalog::Bucket;
-use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicationState, site_id};
+use ringfort_objects::history::{HistoryEntry, KeyHistory};
 use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Whether an object has come from the bucket with this incarnation, or has arrived there.
-pub(crate) fn was_exchanged(state: &KeyState, site: &str) -> bool {
-    let mut deliveries = state
-        .head
-        .iter()
-        .flat_map(|it| ReplicationState::of(&it.extensions).deliveries);
-    deliveries.any(|it| it.version_id.as_deref() == Some(site))
-        || state
-            .origin()
-            .is_some_and(|it| it.sites.contains(&site_id(site)))
-}
 
 /// The positions of the versions that a later listing of the leader lacks. Its null version may have an id here.
 pub(crate) fn absent(versions: &[HistoryEntry], listed: &[ListedVersion]) -> BTreeSet<Ballot> {

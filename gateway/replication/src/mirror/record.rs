@@ -1,18 +1,16 @@
 //! What a link to the paired site records from feature level 5 on.
 
-use crate::failover::run_all;
+use crate::check::compare::SUSPECTS_MAX;
 use crate::link::Link;
 use crate::link::record::{LinkName, hash_of};
 use crate::send::transfer_queue::TransferQueue;
+use crate::tasks::run_all;
 use crate::{Capability, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
-
-/// How many keys that may differ are remembered, or looked at together.
-pub(crate) const SUSPECTS_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MirrorRecord {

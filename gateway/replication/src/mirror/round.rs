@@ -1,8 +1,7 @@
 //! Compares all keys before a planned switch, over as many of its tries as that takes.
 
 use super::differences::{Differing, Mismatch};
-use super::record::SUSPECTS_MAX;
-use crate::failover::handover::Delay;
+use crate::check::compare::SUSPECTS_MAX;
 use crate::link::record::LinkIncarnation;
 use crate::status::SurveyedLink;
 use crate::{Capability, ReplicationError, Replicator};
@@ -14,6 +13,15 @@ use tokio::time::Instant;
 /// A round that no try has continued for this long starts over.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 const KEYS_SHOWN: usize = 10;
+
+/// Why a try has not ended the switch, worst first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Delay {
+    /// Waiting will not help.
+    Refused(String),
+    Blocked(String),
+    Waiting(String),
+}
 
 #[derive(Clone)]
 pub(crate) struct Round {

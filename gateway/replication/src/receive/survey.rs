@@ -1,19 +1,19 @@
 //! Reads what a sender asks about a key.
 
-use crate::failover::run_all;
-use crate::mirror::kept::was_exchanged;
 use crate::protocol::message::{VERSIONS_MAX, VersionEntry};
 use crate::protocol::survey::{CopyFacts, KeySurvey, ORIGINS_MAX};
 use crate::receive::request::refuse;
+use crate::tasks::run_all;
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Catalog};
-use ringfort_objects::history::{incarnation, site_id};
+use ringfort_objects::history::{ReplicationState, incarnation, site_id};
 use ringfort_objects::{ObjectHandle, Objects, System, object_encryption};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::KeyState;
 use ringfort_types::merge::Origin;
 use ringfort_wire::task::boxed;
 
@@ -54,6 +54,18 @@ pub(crate) async fn read_origins(
         origins.extend(origin.map(|it| (position, it)));
     }
     Ok(origins)
+}
+
+/// Whether an object has come from the bucket with this incarnation, or has arrived there.
+pub(crate) fn was_exchanged(state: &KeyState, site: &str) -> bool {
+    let mut deliveries = state
+        .head
+        .iter()
+        .flat_map(|it| ReplicationState::of(&it.extensions).deliveries);
+    deliveries.any(|it| it.version_id.as_deref() == Some(site))
+        || state
+            .origin()
+            .is_some_and(|it| it.sites.contains(&site_id(site)))
 }
 
 /// Describes versions to the site with this incarnation.
