@@ -3,7 +3,7 @@
 //! A change states the goal; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes the next, or
 //! is refused with a sentence that says what to do. It is sent as postcard: append variants, never reorder or remove them.
 
-use crate::assign::{self, Caps};
+use crate::assign;
 use crate::class::{self, ClassName, ClassRule};
 use crate::code::Code;
 use crate::id::{DiskId, Epoch, NodeId};
@@ -206,18 +206,6 @@ fn no_room(needed: usize, left: usize) -> LayoutError {
          first, or choose fewer replicas"
     )
     .into()
-}
-
-/// Whether the change would let copies of a partition share a node or a zone where they previously could not; `None` if fewer
-/// than N disks have a weight.
-#[must_use]
-pub fn loosens_domains(before: &Layout, after: &Layout) -> Option<bool> {
-    let caps = |layout: &Layout| {
-        Caps::among(layout, |disk, node| {
-            disk.standing == DiskStanding::In && node.standing != NodeStanding::Out
-        })
-    };
-    Some(caps(after)?.is_looser_than(caps(before)?))
 }
 
 impl Step for Never {

@@ -230,23 +230,6 @@ fn a_control_set_changes_by_way_of_both() {
     assert!(refusal(&out, &change).contains("n4 is out"));
 }
 
-#[test]
-fn loosened_failure_domains_are_told() {
-    let layout = layout();
-    let with = |bytes| {
-        let mut other = layout.clone();
-        other.disks[3].capacity_bytes = bytes;
-        other
-    };
-    assert_eq!(loosens_domains(&layout, &with(5)), Some(false));
-    let mut together = with(0);
-    together.nodes[1].zone = "z1".to_string();
-    assert_eq!(loosens_domains(&layout, &together), Some(true));
-    let mut few = with(0);
-    few.disks[0].capacity_bytes = 0;
-    assert_eq!(loosens_domains(&layout, &few), None);
-}
-
 /// The bytes are what two releases exchange: a variant's number never changes.
 #[test]
 fn changes_have_their_bytes() {

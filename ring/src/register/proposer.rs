@@ -5,7 +5,6 @@
 //! Accept has been sent, a "no" is returned only after it has been written above all of the operation's own attempts.
 
 use crate::ballot::Ballot;
-use crate::hlc::Timestamp;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
 use crate::register::acceptor::{Reason, Refusal};
 use alloc::vec::Vec;
@@ -468,12 +467,6 @@ impl<S> Proposer<S> {
         };
         is_too_low && self.asked().is_none() && self.rule.holds(may_answer)
     }
-}
-
-/// The next attempt's ballot time: above both `past` and the clock's last timestamp.
-#[must_use]
-pub fn time_above(past: Ballot, last: Timestamp) -> Timestamp {
-    past.time.max(last).next()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
+use crate::hlc::Timestamp;
 use crate::id::{DiskId, Epoch, Generation, Incarnation};
 use alloc::vec;
 
@@ -340,13 +341,6 @@ fn in_joint_both_majorities_promise_hold_and_accept() {
         proposer.on_accepted(replica(4), Ok(())),
         Step::Done(_)
     ));
-}
-
-#[test]
-fn the_next_ballots_time_is_above_all_that_was_seen() {
-    let last = Timestamp::from_ms(9);
-    assert_eq!(time_above(ballot(5), last), last.next());
-    assert_eq!(time_above(ballot(50), last), Timestamp::from_ms(50).next());
 }
 
 #[test]

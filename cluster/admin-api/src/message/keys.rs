@@ -49,14 +49,6 @@ impl KeyRole {
             Self::ByPolicy => "by-policy",
         }
     }
-
-    /// Reads what [`KeyRole::as_str`] writes.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        [Self::Admin, Self::ReadWrite, Self::ReadOnly, Self::ByPolicy]
-            .into_iter()
-            .find(|role| role.as_str() == text)
-    }
 }
 
 /// Make an access key.

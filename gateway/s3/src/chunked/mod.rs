@@ -15,14 +15,3 @@ mod trailer;
 
 pub use decoder::{ChunkFraming, ChunkedDecoder};
 pub use trailer::Trailers;
-
-/// What `Content-Encoding` says besides `aws-chunked`, which describes the transfer and not the object; `None`: nothing.
-#[must_use]
-pub fn without_aws_chunked(content_encoding: &str) -> Option<String> {
-    let kept: Vec<&str> = content_encoding
-        .split(',')
-        .map(str::trim)
-        .filter(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case("aws-chunked"))
-        .collect();
-    (!kept.is_empty()).then(|| kept.join(","))
-}

@@ -1,6 +1,6 @@
 //! Bodies in chunks, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
 
-use super::{ChunkFraming, ChunkedDecoder, Trailers, without_aws_chunked};
+use super::{ChunkFraming, ChunkedDecoder, Trailers};
 use crate::checksum::{ChecksumAlgorithm, Hasher};
 use crate::error::{ErrorCode, S3Error};
 use crate::sigv4::{sign_chunk, sign_trailer, streaming_signer};
@@ -463,16 +463,6 @@ fn a_refused_decoder_refuses_for_ever() {
         .unwrap_err();
     assert_eq!(first, second);
     assert_eq!(decoder.finish().unwrap_err(), first);
-}
-
-#[test]
-fn aws_chunked_is_no_encoding_of_the_object() {
-    assert_eq!(without_aws_chunked("aws-chunked"), None);
-    assert_eq!(
-        without_aws_chunked("gzip, aws-chunked,").as_deref(),
-        Some("gzip")
-    );
-    assert_eq!(without_aws_chunked("gzip,br").as_deref(), Some("gzip,br"));
 }
 
 /// The body cut at these points, in order.
