@@ -1,12 +1,12 @@
 //! The request of RestoreObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_RestoreObject.html>), and how answers
 //! describe a restored copy.
 
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::operation::not_implemented;
 use crate::time::http_date;
 use crate::xml::OTHER_BYTES_MAX;
 use crate::xml::malformed::{missing, number, unexpected, wrong_value};
-use crate::xml::read::{ElementEvent, set_once, walk};
+use crate::xml::read::{ElementEvent, require_body, set_once, walk};
 use http::HeaderMap;
 
 /// The header of HEAD and GET that describes a restored copy.
@@ -41,9 +41,7 @@ impl RestoreStatus {
 /// # Errors
 /// `MalformedXML`; `InvalidArgument` for less than a day; `NotImplemented` for a query.
 pub fn read_restore_request(body: &[u8]) -> Result<u32, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
+    require_body(body)?;
     let mut days = None;
     walk(body, OTHER_BYTES_MAX, "RestoreRequest", |step| match step {
         ElementEvent::Open([name @ ("Type" | "SelectParameters" | "OutputLocation")]) => {

@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
 
 use super::malformed::{missing, number, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
 use crate::cors::{Cors, CorsRule};
@@ -18,13 +18,9 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not have.
 pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut rules, mut rule) = (Vec::new(), CorsRule::default());
-    walk(body, SETTING_BYTES_MAX, ROOT, |step| match step {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close(["CORSRule"], _) => {
+    walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| match path {
+        ["CORSRule"] => {
             let rule = std::mem::take(&mut rule);
             if rule.origins.is_empty() {
                 return Err(missing("AllowedOrigin"));
@@ -35,8 +31,8 @@ pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
             rules.push(rule);
             Ok(())
         }
-        ElementEvent::Close(["CORSRule", name], text) => take(&mut rule, name, text.trim()),
-        ElementEvent::Close(..) => Err(unexpected()),
+        ["CORSRule", name] => take(&mut rule, name, text.trim()),
+        _ => Err(unexpected()),
     })?;
     match rules.len() {
         0 => Err(missing("CORSRule")),
@@ -117,9 +113,7 @@ pub fn write_cors(cors: &Cors) -> String {
         ] {
             values.iter().for_each(|value| document.text(name, value));
         }
-        if let Some(seconds) = rule.max_age_s {
-            document.value("MaxAgeSeconds", seconds);
-        }
+        document.optional_value("MaxAgeSeconds", rule.max_age_s);
         document.close("CORSRule");
     }
     document.finish()

@@ -3,7 +3,7 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{boolean, malformed, missing, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
 use crate::encryption::{BucketEncryption, ManagedEncryption, SseAlgorithm};
 use crate::error::{ErrorCode, S3Error};
@@ -48,9 +48,6 @@ pub fn read_encryption(document: &[u8]) -> Result<BucketEncryption, S3Error> {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`, `InvalidArgument`, `NotImplemented`.
 pub fn read_encryption_rule(document: &[u8]) -> Result<EncryptionRule, S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let [
         mut rule,
         mut default,
@@ -59,10 +56,7 @@ pub fn read_encryption_rule(document: &[u8]) -> Result<EncryptionRule, S3Error> 
         mut bucket_key,
         mut blocked,
     ] = [const { None::<String> }; 6];
-    walk(document, OTHER_BYTES_MAX, ROOT, |event| {
-        let ElementEvent::Close(path, text) = event else {
-            return Ok(());
-        };
+    walk_body(document, OTHER_BYTES_MAX, ROOT, |path, text| {
         let slot = match path {
             ["Rule"] => &mut rule,
             ["Rule", DEFAULT] => &mut default,

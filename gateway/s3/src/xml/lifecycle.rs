@@ -4,7 +4,7 @@
 use super::lifecycle_rule::RuleBuilder;
 use super::lifecycle_transition::write_transition;
 use super::malformed::{check_count, unexpected};
-use super::read::{ElementEvent, walk};
+use super::read::walk_body;
 use super::write::Document;
 use super::{RULES_BYTES_MAX, check_written};
 use crate::error::{ErrorCode, S3Error};
@@ -25,18 +25,14 @@ pub fn read_lifecycle(
     smallest: TransitionMinimumSize,
     mut new_id: impl FnMut() -> String,
 ) -> Result<Lifecycle, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
-    walk(body, LIFECYCLE_BYTES_MAX, ROOT, |step| match step {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close(["Rule"], _) => {
+    walk_body(body, LIFECYCLE_BYTES_MAX, ROOT, |path, text| match path {
+        ["Rule"] => {
             rules.push(std::mem::take(&mut draft));
             Ok(())
         }
-        ElementEvent::Close(["Rule", path @ ..], text) => draft.take(path, text),
-        ElementEvent::Close(..) => Err(unexpected()),
+        ["Rule", path @ ..] => draft.take(path, text),
+        _ => Err(unexpected()),
     })?;
     check_count("Rule", rules.len(), RULES_MAX)?;
     check_version(&rules)?;
@@ -105,12 +101,8 @@ pub(super) fn write_filter(document: &mut Document, filter: &Filter) {
         document.text("Value", value);
         document.close("Tag");
     }
-    if let Some(size) = filter.size_above {
-        document.value("ObjectSizeGreaterThan", size);
-    }
-    if let Some(size) = filter.size_below {
-        document.value("ObjectSizeLessThan", size);
-    }
+    document.optional_value("ObjectSizeGreaterThan", filter.size_above);
+    document.optional_value("ObjectSizeLessThan", filter.size_below);
     around.iter().rev().for_each(|name| document.close(name));
 }
 
@@ -132,9 +124,7 @@ fn write_actions(document: &mut Document, rule: &Rule) {
     if let Some(older) = rule.older {
         document.open("NoncurrentVersionExpiration");
         document.value("NoncurrentDays", older.days);
-        if let Some(newer) = older.newer {
-            document.value("NewerNoncurrentVersions", newer);
-        }
+        document.optional_value("NewerNoncurrentVersions", older.newer);
         document.close("NoncurrentVersionExpiration");
     }
     if let Some(days) = rule.abort_days {

@@ -147,9 +147,7 @@ pub(super) fn write_transition(document: &mut Document, transition: &Transition)
         TransitionTime::From(time_ms) => document.time("Date", time_ms),
         TransitionTime::Noncurrent { days, newer } => {
             document.value("NoncurrentDays", days);
-            if let Some(newer) = newer {
-                document.value("NewerNoncurrentVersions", newer);
-            }
+            document.optional_value("NewerNoncurrentVersions", newer);
         }
     }
     document.text("StorageClass", &transition.class);

@@ -2,10 +2,10 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketNotificationConfiguration.html>).
 
 use super::malformed::{missing, unexpected};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::event::{Dialect, EventPattern};
 use crate::notification::{NotificationRule, Notifications, RuleForm, target_name};
 use crate::operation::not_implemented;
@@ -35,12 +35,9 @@ const fn elements(form: RuleForm) -> (&'static str, &'static str) {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidArgument` for rules that S3 refuses; `NotImplemented` for EventBridge.
 pub fn read_notifications(body: &[u8]) -> Result<Notifications, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut rules, mut draft) = (Vec::new(), Draft::default());
-    walk(body, SETTING_BYTES_MAX, ROOT, |step| {
-        let ElementEvent::Close([outer, inner @ ..], text) = step else {
+    walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| {
+        let [outer, inner @ ..] = path else {
             return Ok(());
         };
         if *outer == "EventBridgeConfiguration" {
@@ -232,6 +229,7 @@ fn write_rule(document: &mut Document, rule: &NotificationRule) {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     fn read(inner: &str) -> Result<Notifications, ErrorCode> {
         read_notifications(format!("<{ROOT}>{inner}</{ROOT}>").as_bytes()).map_err(|it| it.code)

@@ -3,7 +3,7 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{malformed, missing, number, required, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{ElementEvent, require_body, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
 use crate::object_lock::{hold_name, mode_name, parse_hold, parse_mode};
@@ -146,9 +146,7 @@ fn read(
     root: &str,
     visit: impl FnMut(ElementEvent<'_>) -> Result<(), S3Error>,
 ) -> Result<(), S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
+    require_body(document)?;
     walk(document, OTHER_BYTES_MAX, root, visit)
 }
 

@@ -3,9 +3,9 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{required, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::ownership::ObjectOwnership;
 
 const ROOT: &str = "OwnershipControls";
@@ -15,15 +15,11 @@ const ROOT: &str = "OwnershipControls";
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
 pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut rule, mut ownership) = (None, None);
-    walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close(["Rule", "ObjectOwnership"], text) => set_once(&mut ownership, text),
-        ElementEvent::Close(["Rule"], _) => set_once(&mut rule, ()),
-        ElementEvent::Close(..) => Err(unexpected()),
+    walk_body(document, OTHER_BYTES_MAX, ROOT, |path, text| match path {
+        ["Rule", "ObjectOwnership"] => set_once(&mut ownership, text),
+        ["Rule"] => set_once(&mut rule, ()),
+        _ => Err(unexpected()),
     })?;
     let name = required("Rule/ObjectOwnership", ownership.as_deref())?;
     let expected = "BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter";
@@ -44,6 +40,7 @@ pub fn write_ownership(ownership: ObjectOwnership) -> String {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     #[test]
     fn what_is_written_is_read() {

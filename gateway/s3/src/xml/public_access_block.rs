@@ -3,11 +3,12 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{boolean, unexpected};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::public_access_block::PublicAccessBlock;
 
+const ROOT: &str = "PublicAccessBlockConfiguration";
 const NAMES: [&str; 4] = [
     "BlockPublicAcls",
     "IgnorePublicAcls",
@@ -33,24 +34,15 @@ pub fn blocked(block: &PublicAccessBlock) -> String {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
 pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let mut found = [const { None }; 4];
-    walk(
-        document,
-        OTHER_BYTES_MAX,
-        "PublicAccessBlockConfiguration",
-        |step| match step {
-            ElementEvent::Open(_) => Ok(()),
-            ElementEvent::Close([name], text) => {
-                let index = NAMES.iter().position(|known| known == name);
-                let slot = index.and_then(|index| found.get_mut(index));
-                set_once(slot.ok_or_else(unexpected)?, boolean(name, &text)?)
-            }
-            ElementEvent::Close(..) => Err(unexpected()),
-        },
-    )?;
+    walk_body(document, OTHER_BYTES_MAX, ROOT, |path, text| match path {
+        [name] => {
+            let index = NAMES.iter().position(|known| known == name);
+            let slot = index.and_then(|index| found.get_mut(index));
+            set_once(slot.ok_or_else(unexpected)?, boolean(name, &text)?)
+        }
+        _ => Err(unexpected()),
+    })?;
     let [block_acls, ignore_acls, block_policy, restrict] = found.map(|it| it == Some(true));
     Ok(PublicAccessBlock {
         block_acls,
@@ -63,7 +55,7 @@ pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3
 /// Writes the answer of GetPublicAccessBlock.
 #[must_use]
 pub fn write_public_access_block(block: &PublicAccessBlock) -> String {
-    let mut document = Document::new("PublicAccessBlockConfiguration");
+    let mut document = Document::new(ROOT);
     for (name, is_on) in NAMES.into_iter().zip(block.all()) {
         document.value(name, is_on);
     }
@@ -75,6 +67,7 @@ pub fn write_public_access_block(block: &PublicAccessBlock) -> String {
 mod tests {
     use super::super::write::tests::leaves;
     use super::*;
+    use crate::error::ErrorCode;
 
     fn read(inner: &str) -> Result<PublicAccessBlock, ErrorCode> {
         let document =

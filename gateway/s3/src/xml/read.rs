@@ -54,6 +54,27 @@ pub fn walk(
     })
 }
 
+/// Walks a body that the request must have, handing the path and the text of each element to `visit` when the element ends.
+pub(crate) fn walk_body(
+    body: &[u8],
+    bytes_max: usize,
+    root: &str,
+    mut visit: impl FnMut(&[&str], String) -> Result<(), S3Error>,
+) -> Result<(), S3Error> {
+    require_body(body)?;
+    walk(body, bytes_max, root, |event| match event {
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(path, text) => visit(path, text),
+    })
+}
+
+pub(crate) fn require_body(body: &[u8]) -> Result<(), S3Error> {
+    if body.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    Ok(())
+}
+
 fn read_events(
     text: &str,
     walk: &mut DocumentReader<'_>,

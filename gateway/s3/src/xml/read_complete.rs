@@ -9,6 +9,7 @@ use super::read::{ElementEvent, set_once, walk};
 use crate::checksum::{ChecksumAlgorithm, ChecksumValue};
 use crate::error::{ErrorCode, S3Error};
 
+const ROOT: &str = "CompleteMultipartUpload";
 /// Parts of one upload.
 pub const PARTS_MAX: usize = 10_000;
 /// An ETag of a part is 32 hexadecimal digits; a longer text names no part.
@@ -36,48 +37,43 @@ struct PartBuilder {
 pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
     let mut parts: Vec<CompletePart> = Vec::new();
     let mut draft = PartBuilder::default();
-    walk(
-        body,
-        COMPLETE_BYTES_MAX,
-        "CompleteMultipartUpload",
-        |step| match step {
-            ElementEvent::Open(["Part"]) if parts.len() == PARTS_MAX => {
-                Err(too_many("Part", PARTS_MAX))
+    walk(body, COMPLETE_BYTES_MAX, ROOT, |step| match step {
+        ElementEvent::Open(["Part"]) if parts.len() == PARTS_MAX => {
+            Err(too_many("Part", PARTS_MAX))
+        }
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Part", "PartNumber"], text) => {
+            set_once(&mut draft.number, part_number(text.trim())?)
+        }
+        ElementEvent::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
+        // Programs hand back what ListParts or UploadPartCopy said. The number and the ETag already name the part.
+        ElementEvent::Close(["Part", "LastModified" | "Size" | "ChecksumType"], _) => Ok(()),
+        ElementEvent::Close(["Part", name], text) => {
+            let algorithm = ChecksumAlgorithm::ALL
+                .into_iter()
+                .find(|known| known.element_name() == *name)
+                .ok_or_else(unexpected)?;
+            let is_first = draft.checksum.is_none();
+            let value = ChecksumValue::parse(algorithm, text.trim()).filter(|_| is_first);
+            draft.checksum = Some(value.ok_or_else(|| odd_checksum(&text))?);
+            Ok(())
+        }
+        ElementEvent::Close(["Part"], _) => {
+            let draft = std::mem::take(&mut draft);
+            let number = draft.number.ok_or_else(|| missing("PartNumber"))?;
+            let etag = etag(&draft.etag.ok_or_else(|| missing("ETag"))?, number)?;
+            if parts.last().is_some_and(|last| last.number >= number) {
+                return Err(ErrorCode::InvalidPartOrder.into());
             }
-            ElementEvent::Open(_) => Ok(()),
-            ElementEvent::Close(["Part", "PartNumber"], text) => {
-                set_once(&mut draft.number, part_number(text.trim())?)
-            }
-            ElementEvent::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
-            // Programs hand back what ListParts or UploadPartCopy said. The number and the ETag already name the part.
-            ElementEvent::Close(["Part", "LastModified" | "Size" | "ChecksumType"], _) => Ok(()),
-            ElementEvent::Close(["Part", name], text) => {
-                let algorithm = ChecksumAlgorithm::ALL
-                    .into_iter()
-                    .find(|known| known.element_name() == *name)
-                    .ok_or_else(unexpected)?;
-                let is_first = draft.checksum.is_none();
-                let value = ChecksumValue::parse(algorithm, text.trim()).filter(|_| is_first);
-                draft.checksum = Some(value.ok_or_else(|| odd_checksum(&text))?);
-                Ok(())
-            }
-            ElementEvent::Close(["Part"], _) => {
-                let draft = std::mem::take(&mut draft);
-                let number = draft.number.ok_or_else(|| missing("PartNumber"))?;
-                let etag = etag(&draft.etag.ok_or_else(|| missing("ETag"))?, number)?;
-                if parts.last().is_some_and(|last| last.number >= number) {
-                    return Err(ErrorCode::InvalidPartOrder.into());
-                }
-                parts.push(CompletePart {
-                    number,
-                    etag,
-                    checksum: draft.checksum,
-                });
-                Ok(())
-            }
-            ElementEvent::Close(..) => Err(unexpected()),
-        },
-    )?;
+            parts.push(CompletePart {
+                number,
+                etag,
+                checksum: draft.checksum,
+            });
+            Ok(())
+        }
+        ElementEvent::Close(..) => Err(unexpected()),
+    })?;
     if parts.is_empty() {
         return Err(missing("Part"));
     }

@@ -9,6 +9,8 @@ use crate::operation::not_implemented;
 use crate::tags::{TaggedResource, to_set};
 use ringfort_types::labels::Tags;
 
+const ROOT: &str = "CreateBucketConfiguration";
+
 /// What a client asks for in a new bucket. An empty body asks for nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewBucket {
@@ -26,25 +28,20 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
     let mut location = None;
     let mut list = TagList::default();
     let mut tags = None;
-    walk(
-        body,
-        OTHER_BYTES_MAX,
-        "CreateBucketConfiguration",
-        |step| match step {
-            ElementEvent::Open([name @ ("Location" | "Bucket"), ..]) => Err(not_implemented(*name)),
-            ElementEvent::Open(_) => Ok(()),
-            ElementEvent::Close(["LocationConstraint"], text) => {
-                set_once(&mut location, text.trim().to_owned())
-            }
-            ElementEvent::Close(["Tags"], _) => set_once(&mut tags, ()),
-            // minio-java wraps them as in PutBucketTagging.
-            ElementEvent::Close(["Tags", "TagSet"], _) => Ok(()),
-            ElementEvent::Close(["Tags", "TagSet", inside @ ..] | ["Tags", inside @ ..], text) => {
-                list.close(inside, text)
-            }
-            ElementEvent::Close(..) => Err(unexpected()),
-        },
-    )?;
+    walk(body, OTHER_BYTES_MAX, ROOT, |step| match step {
+        ElementEvent::Open([name @ ("Location" | "Bucket"), ..]) => Err(not_implemented(*name)),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["LocationConstraint"], text) => {
+            set_once(&mut location, text.trim().to_owned())
+        }
+        ElementEvent::Close(["Tags"], _) => set_once(&mut tags, ()),
+        // minio-java wraps them as in PutBucketTagging.
+        ElementEvent::Close(["Tags", "TagSet"], _) => Ok(()),
+        ElementEvent::Close(["Tags", "TagSet", inside @ ..] | ["Tags", inside @ ..], text) => {
+            list.close(inside, text)
+        }
+        ElementEvent::Close(..) => Err(unexpected()),
+    })?;
     Ok(NewBucket {
         location: location.filter(|text| !text.is_empty()),
         tags: to_set(TaggedResource::Bucket, list.tags)?,

@@ -5,7 +5,7 @@
 
 use super::DELETE_BYTES_MAX;
 use super::malformed::{malformed, missing, too_many, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{ElementEvent, require_body, set_once, walk};
 use crate::error::{ErrorCode, S3Error};
 use crate::names::{self, VersionId};
 use crate::time;
@@ -69,9 +69,7 @@ struct EntryBuilder {
 
 /// Reads the body.
 pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
+    require_body(body)?;
     let mut quiet = None;
     let mut objects: Vec<DeleteEntry> = Vec::new();
     let mut draft = EntryBuilder::default();

@@ -2,8 +2,8 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::malformed;
-use super::read::{ElementEvent, walk};
-use crate::error::{ErrorCode, S3Error};
+use super::read::walk_body;
+use crate::error::S3Error;
 
 /// Whether the document is equivalent to one with this root and the content `inner`. The order of elements is ignored, and so is
 /// the case of values, because SDKs capitalise booleans differently.
@@ -11,9 +11,6 @@ use crate::error::{ErrorCode, S3Error};
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
 pub fn is_same_setting(document: &[u8], root: &str, inner: &str) -> Result<bool, S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let holds = format!("<{root}>{inner}</{root}>");
     Ok(elements(document, root)? == elements(holds.as_bytes(), root)?)
 }
@@ -21,15 +18,13 @@ pub fn is_same_setting(document: &[u8], root: &str, inner: &str) -> Result<bool,
 /// Every element's path and text, sorted.
 fn elements(document: &[u8], root: &str) -> Result<Vec<(String, String)>, S3Error> {
     let mut seen = Vec::new();
-    walk(document, OTHER_BYTES_MAX, root, |step| {
-        if let ElementEvent::Close(path, text) = step {
-            if seen.len() == ELEMENTS_MAX {
-                return Err(malformed(format!(
-                    "there may be at most {ELEMENTS_MAX} elements"
-                )));
-            }
-            seen.push((path.join("/"), text.trim().to_ascii_lowercase()));
+    walk_body(document, OTHER_BYTES_MAX, root, |path, text| {
+        if seen.len() == ELEMENTS_MAX {
+            return Err(malformed(format!(
+                "there may be at most {ELEMENTS_MAX} elements"
+            )));
         }
+        seen.push((path.join("/"), text.trim().to_ascii_lowercase()));
         Ok(())
     })?;
     seen.sort_unstable();

@@ -2,10 +2,12 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{is_enabled, unexpected, wrong_value};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use crate::error::{ErrorCode, S3Error};
 use crate::operation::not_implemented;
 use crate::versioning::Versioning;
+
+const ROOT: &str = "VersioningConfiguration";
 
 /// What the document asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,21 +23,12 @@ pub struct VersioningRequest {
 /// # Errors
 /// `NotImplemented` for removals that need a second factor: nothing here could ask for it.
 pub fn read_versioning(body: &[u8], current: Versioning) -> Result<VersioningRequest, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut status, mut mfa_delete) = (None, None);
-    walk(
-        body,
-        OTHER_BYTES_MAX,
-        "VersioningConfiguration",
-        |step| match step {
-            ElementEvent::Open(_) => Ok(()),
-            ElementEvent::Close(["Status"], text) => set_once(&mut status, text),
-            ElementEvent::Close(["MfaDelete"], text) => set_once(&mut mfa_delete, text),
-            ElementEvent::Close(..) => Err(unexpected()),
-        },
-    )?;
+    walk_body(body, OTHER_BYTES_MAX, ROOT, |path, text| match path {
+        ["Status"] => set_once(&mut status, text),
+        ["MfaDelete"] => set_once(&mut mfa_delete, text),
+        _ => Err(unexpected()),
+    })?;
     if mfa_delete.is_some() && is_enabled("MfaDelete", mfa_delete.as_deref())? {
         return Err(not_implemented("MfaDelete"));
     }

@@ -7,11 +7,11 @@ use super::malformed::{
     check_count, is_enabled, malformed, missing, number, repeated, required, unexpected,
     wrong_value,
 };
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{RULES_BYTES_MAX, check_written};
 use crate::encryption::{ManagedEncryption, SseAlgorithm};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::lifecycle::FilterPlace;
 use crate::names::BucketName;
 use crate::operation::not_implemented;
@@ -45,19 +45,15 @@ const THRESHOLD: &str = "EventThreshold";
 /// # Errors
 /// S3's error for a malformed document or invalid rules; `NotImplemented` for options that Ringfort lacks.
 pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut role, mut drafts, mut draft) = (None, Vec::new(), Draft::default());
-    walk(body, RULES_BYTES_MAX, ROOT, |event| match event {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close(["Role"], text) => set_once(&mut role, text),
-        ElementEvent::Close(["Rule"], _) => {
+    walk_body(body, RULES_BYTES_MAX, ROOT, |path, text| match path {
+        ["Role"] => set_once(&mut role, text),
+        ["Rule"] => {
             drafts.push(std::mem::take(&mut draft));
             Ok(())
         }
-        ElementEvent::Close(["Rule", path @ ..], text) => draft.take(path, text),
-        ElementEvent::Close(..) => Err(unexpected()),
+        ["Rule", path @ ..] => draft.take(path, text),
+        _ => Err(unexpected()),
     })?;
     let role = role.ok_or_else(|| missing("Role"))?;
     if role.len() > ROLE_BYTES_MAX {
@@ -295,9 +291,7 @@ pub fn write_replication(replication: &Replication) -> String {
     for rule in &replication.rules {
         document.open("Rule");
         document.text("ID", &rule.id);
-        if let Some(priority) = rule.priority {
-            document.value("Priority", priority);
-        }
+        document.optional_value("Priority", rule.priority);
         write_filter(&mut document, &rule.filter);
         document.word("Status", status(rule.is_enabled));
         if rule.kms_objects.or(rule.replica_modifications).is_some() {

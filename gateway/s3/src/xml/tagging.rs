@@ -3,9 +3,9 @@
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{missing, unexpected};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::tags::{TaggedResource, to_set};
 use ringfort_types::labels::Tags;
 
@@ -38,18 +38,12 @@ fn read_tags(
     element: &str,
     tagged: TaggedResource,
 ) -> Result<Tags, S3Error> {
-    if document.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let mut list = TagList::default();
     let mut set = None;
-    walk(document, OTHER_BYTES_MAX, root, |step| match step {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close([name], _) if *name == element => set_once(&mut set, ()),
-        ElementEvent::Close([name, inside @ ..], text) if *name == element => {
-            list.close(inside, text)
-        }
-        ElementEvent::Close(..) => Err(unexpected()),
+    walk_body(document, OTHER_BYTES_MAX, root, |path, text| match path {
+        [name] if *name == element => set_once(&mut set, ()),
+        [name, inside @ ..] if *name == element => list.close(inside, text),
+        _ => Err(unexpected()),
     })?;
     set.ok_or_else(|| missing(element))?;
     to_set(tagged, list.tags)
@@ -109,6 +103,7 @@ fn write_tags(root: &'static str, element: &str, tags: &Tags) -> String {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     fn read(inner: &str) -> Result<Tags, ErrorCode> {
         let document = format!("<Tagging xmlns='u'>{inner}</Tagging>");

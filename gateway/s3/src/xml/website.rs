@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketWebsite.html>).
 
 use super::malformed::{malformed, missing, number, unexpected};
-use super::read::{ElementEvent, set_once, walk};
+use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
 use crate::error::{ErrorCode, S3Error};
@@ -31,33 +31,20 @@ pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
 }
 
 fn read_elements(body: &[u8]) -> Result<Website, S3Error> {
-    if body.is_empty() {
-        return Err(ErrorCode::MissingRequestBodyError.into());
-    }
     let (mut index, mut error, mut host, mut protocol) = (None, None, None, None);
     let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
-    walk(body, SETTING_BYTES_MAX, ROOT, |step| match step {
-        ElementEvent::Open(_) => Ok(()),
-        ElementEvent::Close(["IndexDocument", "Suffix"], text) => set_once(&mut index, text),
-        ElementEvent::Close(["ErrorDocument", "Key"], text) => set_once(&mut error, text),
-        ElementEvent::Close(["RedirectAllRequestsTo", "HostName"], text) => {
-            set_once(&mut host, host_name(&text)?)
-        }
-        ElementEvent::Close(["RedirectAllRequestsTo", "Protocol"], text) => {
-            set_once(&mut protocol, protocol_name(&text)?)
-        }
-        ElementEvent::Close(["RoutingRules", "RoutingRule"], _) => {
+    walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| match path {
+        ["IndexDocument", "Suffix"] => set_once(&mut index, text),
+        ["ErrorDocument", "Key"] => set_once(&mut error, text),
+        ["RedirectAllRequestsTo", "HostName"] => set_once(&mut host, host_name(&text)?),
+        ["RedirectAllRequestsTo", "Protocol"] => set_once(&mut protocol, protocol_name(&text)?),
+        ["RoutingRules", "RoutingRule"] => {
             rules.push(std::mem::take(&mut draft).finish()?);
             Ok(())
         }
-        ElementEvent::Close(["RoutingRules", "RoutingRule", path @ ..], text) => {
-            draft.take(path, text)
-        }
-        ElementEvent::Close(
-            ["IndexDocument" | "ErrorDocument" | "RedirectAllRequestsTo" | "RoutingRules"],
-            _,
-        ) => Ok(()),
-        ElementEvent::Close(..) => Err(unexpected()),
+        ["RoutingRules", "RoutingRule", path @ ..] => draft.take(path, text),
+        ["IndexDocument" | "ErrorDocument" | "RedirectAllRequestsTo" | "RoutingRules"] => Ok(()),
+        _ => Err(unexpected()),
     })?;
     let is_here = index.is_some() || error.is_some() || !rules.is_empty();
     match (host, index) {
@@ -229,9 +216,7 @@ fn write_rule(document: &mut Document, rule: &RoutingRule) {
     document.open("RoutingRule");
     if rule.key_prefix.is_some() || rule.error_status.is_some() {
         document.open("Condition");
-        if let Some(status) = rule.error_status {
-            document.value("HttpErrorCodeReturnedEquals", status);
-        }
+        document.optional_value("HttpErrorCodeReturnedEquals", rule.error_status);
         if let Some(prefix) = &rule.key_prefix {
             document.exact("KeyPrefixEquals", prefix);
         }
@@ -245,9 +230,7 @@ fn write_rule(document: &mut Document, rule: &RoutingRule) {
         KeyReplacement::Prefix(prefix) => document.exact("ReplaceKeyPrefixWith", prefix),
         KeyReplacement::Whole(key) => document.exact("ReplaceKeyWith", key),
     }
-    if let Some(status) = rule.status {
-        document.value("HttpRedirectCode", status);
-    }
+    document.optional_value("HttpRedirectCode", rule.status);
     document.close("Redirect");
     document.close("RoutingRule");
 }

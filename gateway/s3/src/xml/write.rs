@@ -109,6 +109,13 @@ impl Document {
         }
     }
 
+    /// A number that is omitted if there is none.
+    pub(super) fn optional_value(&mut self, name: &str, value: Option<impl Display>) {
+        if let Some(value) = value {
+            self.value(name, value);
+        }
+    }
+
     /// A storage class; `None`: `STANDARD`.
     pub(super) fn storage_class(&mut self, class: Option<&str>) {
         match class {
