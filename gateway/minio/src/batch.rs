@@ -204,7 +204,7 @@ fn unreadable(why: impl Display) -> S3Error {
     let why = shortened(&why.to_string()).replace(char::is_control, "?");
     let why =
         format!("The body must be a tar archive, plain or compressed with gzip or Snappy: {why}");
-    S3Error::with_message(ErrorCode::InvalidRequest, why)
+    S3Error::invalid_request(why)
 }
 
 fn unsupported(what: impl Display) -> S3Error {

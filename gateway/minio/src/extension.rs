@@ -105,7 +105,7 @@ impl Extension {
             return Ok(());
         }
         let why = format!("{name} must be covered by a signature in the Authorization header.");
-        Err(S3Error::with_message(ErrorCode::AccessDenied, why))
+        Err(S3Error::access_denied(why))
     }
 }
 

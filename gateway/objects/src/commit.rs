@@ -296,7 +296,7 @@ impl ObjectHandle<'_> {
     fn check_writable(&self) -> Result<(), OperationError> {
         if self.bucket.as_of.is_some() {
             let why = "A snapshot is read-only.";
-            return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());
+            return Err(S3Error::access_denied(why).into());
         }
         Ok(self.actor.check_writable(self.bucket)?)
     }

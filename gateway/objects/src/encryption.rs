@@ -287,7 +287,7 @@ impl ObjectHandle<'_> {
         let setting = self.bucket.settings.encryption.as_deref();
         if setting.is_some_and(|it| it.blocks_customer_keys == Some(true)) {
             let message = "The bucket blocks uploads with customer-provided keys (SSE-C).";
-            return Err(S3Error::with_message(ErrorCode::AccessDenied, message));
+            return Err(S3Error::access_denied(message));
         }
         Ok(())
     }

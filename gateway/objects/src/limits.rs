@@ -28,10 +28,7 @@ pub(crate) fn check_copy_size(size: u64) -> Result<(), S3Error> {
     if size <= PUT_BYTES_MAX {
         return Ok(());
     }
-    Err(S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        format!(
-            "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
-        ),
-    ))
+    Err(S3Error::invalid_request(format!(
+        "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
+    )))
 }

@@ -3,7 +3,7 @@
 //! Rules from <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>. Request headers are handled
 //! in `checksum_headers`, and bodies in `payload`.
 
-use super::error::{ErrorCode, S3Error};
+use super::error::S3Error;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use crc_fast::CrcAlgorithm;
@@ -301,14 +301,11 @@ pub fn combine(
         return Err(unsupported_type(algorithm, checksum_type));
     }
     if let Some(part) = parts.iter().find(|p| p.value.algorithm != algorithm) {
-        return Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
-            format!(
-                "The upload was created using the {} checksum algorithm, but a part has a {} checksum.",
-                algorithm.name(),
-                part.value.algorithm.name()
-            ),
-        ));
+        return Err(S3Error::invalid_request(format!(
+            "The upload was created using the {} checksum algorithm, but a part has a {} checksum.",
+            algorithm.name(),
+            part.value.algorithm.name()
+        )));
     }
     let value = match (checksum_type, algorithm.crc()) {
         (ChecksumType::FullObject, Some(crc)) => {
@@ -339,14 +336,11 @@ pub(super) fn unsupported_type(
     algorithm: ChecksumAlgorithm,
     checksum_type: ChecksumType,
 ) -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        format!(
-            "The {} checksum type cannot be used with the {} checksum algorithm.",
-            checksum_type.name(),
-            algorithm.name().to_ascii_lowercase()
-        ),
-    )
+    S3Error::invalid_request(format!(
+        "The {} checksum type cannot be used with the {} checksum algorithm.",
+        checksum_type.name(),
+        algorithm.name().to_ascii_lowercase()
+    ))
 }
 
 /// Computes one checksum as bytes arrive.

@@ -104,7 +104,7 @@ pub fn multipart_checksum(
     let checksum_type = multipart_checksum_type(headers)?;
     match (algorithm, checksum_type) {
         (None, None) => Ok(None),
-        (None, Some(_)) => Err(invalid(
+        (None, Some(_)) => Err(S3Error::invalid_request(
             "The x-amz-checksum-type header can only be used with the x-amz-checksum-algorithm header.",
         )),
         (Some(algorithm), named) => {
@@ -126,7 +126,7 @@ pub fn asked_algorithm(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>,
         return Ok(None);
     };
     let algorithm = ChecksumAlgorithm::from_name(name).ok_or_else(|| {
-        invalid(
+        S3Error::invalid_request(
             "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
              [CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH128, XXHASH3, XXHASH64]",
         )
@@ -199,10 +199,15 @@ fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, S3Error> {
         S3Error::new(ErrorCode::InvalidDigest).with_extra("Content-MD5", shown)
     };
     if values.next().is_some() || value.len() > 64 {
-        return Err(invalid());
+        return Err(S3Error::invalid_request());
     }
-    let bytes = BASE64.decode(value.as_bytes()).map_err(|_| invalid())?;
-    bytes.try_into().map(Some).map_err(|_| invalid())
+    let bytes = BASE64
+        .decode(value.as_bytes())
+        .map_err(|_| S3Error::invalid_request())?;
+    bytes
+        .try_into()
+        .map(Some)
+        .map_err(|_| S3Error::invalid_request())
 }
 
 /// The one `x-amz-checksum-<algorithm>` header of a body.
@@ -289,7 +294,7 @@ fn check_sdk_algorithm(
     match named {
         // The JavaScript SDK sends an MD5 in the traditional `Content-MD5` header.
         None if algorithm == ChecksumAlgorithm::Md5 && headers.contains_key(CONTENT_MD5) => Ok(()),
-        None => Err(invalid(
+        None => Err(S3Error::invalid_request(
             "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer headers \
              were found.",
         )),
@@ -308,23 +313,18 @@ fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, S3E
     }
 }
 
-fn invalid(message: &'static str) -> S3Error {
-    S3Error::with_message(ErrorCode::InvalidRequest, message)
-}
-
 fn invalid_value(header: &str) -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        format!("Value for {header} header is invalid."),
-    )
+    S3Error::invalid_request(format!("Value for {header} header is invalid."))
 }
 
 fn several() -> S3Error {
-    invalid("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")
+    S3Error::invalid_request(
+        "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
+    )
 }
 
 fn unknown_trailer() -> S3Error {
-    invalid("The value specified in the x-amz-trailer header is not supported")
+    S3Error::invalid_request("The value specified in the x-amz-trailer header is not supported")
 }
 
 #[cfg(test)]

@@ -77,8 +77,7 @@ impl CopySource {
             || headers.contains_key(REDIRECT)
             || MetadataDirective::from_headers(headers)? == MetadataDirective::Replace;
         if !asks_for_change && self.bucket == *bucket && self.key == *key {
-            return Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
                  object's metadata, storage class, website redirect location or encryption attributes.",
             ));

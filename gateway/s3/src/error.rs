@@ -34,12 +34,7 @@ impl S3Error {
     /// An error with the code's default message.
     #[must_use]
     pub fn new(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: Cow::Borrowed(code.message()),
-            extra: Vec::new(),
-            headers: Vec::new(),
-        }
+        Self::with_message(code, code.message())
     }
 
     /// An error with a custom message.
@@ -51,6 +46,16 @@ impl S3Error {
             extra: Vec::new(),
             headers: Vec::new(),
         }
+    }
+
+    /// `InvalidRequest`, with its reason.
+    pub fn invalid_request(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::with_message(ErrorCode::InvalidRequest, message)
+    }
+
+    /// `AccessDenied`, with its reason.
+    pub fn access_denied(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::with_message(ErrorCode::AccessDenied, message)
     }
 
     /// `SlowDown`, with its cause.

@@ -219,8 +219,7 @@ impl ResponseOverrides {
     /// Overrides need a signature: otherwise anyone could have a stranger's public object served as a web page.
     pub fn refuse_if_anonymous(&self, is_anonymous: bool) -> Result<(), S3Error> {
         if is_anonymous && !self.overrides.is_empty() {
-            return Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "Request specific response headers cannot be used for anonymous GET requests.",
             ));
         }

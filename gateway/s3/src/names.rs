@@ -173,7 +173,7 @@ pub fn object_key(text: String) -> Result<ObjectKey, S3Error> {
     let size_bytes = text.len();
     ObjectKey::parse(text).ok_or_else(|| {
         if size_bytes == 0 {
-            S3Error::with_message(ErrorCode::InvalidRequest, "A key must be specified")
+            S3Error::invalid_request("A key must be specified")
         } else {
             S3Error::new(ErrorCode::KeyTooLongError)
                 .with_extra("Size", size_bytes.to_string())

@@ -168,16 +168,13 @@ pub fn refuse_held(held: Held) -> S3Error {
         Held::Hold | Held::Retention(_) => "Access Denied because object protected by object lock.",
         Held::Snapshot(_) => "Access Denied because a snapshot holds this version.",
     };
-    S3Error::with_message(ErrorCode::AccessDenied, why)
+    S3Error::access_denied(why)
 }
 
 /// S3's error for locks in a bucket without object lock.
 #[must_use]
 pub fn refuse_unlocked_bucket() -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        "Bucket is missing Object Lock Configuration",
-    )
+    S3Error::invalid_request("Bucket is missing Object Lock Configuration")
 }
 
 #[cfg(test)]

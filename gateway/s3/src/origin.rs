@@ -3,7 +3,7 @@
 //! Headers count only if a trusted proxy sent them, for anybody can write them. Each proxy adds the address that it was
 //! called from at the end, so the list is read from there: the client is the first address that is no trusted proxy's.
 
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use http::HeaderMap;
 pub use ringfort_policy::Network;
 use std::net::{IpAddr, SocketAddr};
@@ -55,8 +55,7 @@ impl Origin {
         let mut clients = told.iter().filter_map(|told| told.client);
         let address = clients.next().unwrap_or(own.address);
         if clients.next().is_some_and(|other| other != address) {
-            return Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "X-Forwarded-For and Forwarded name different clients. The proxy must remove the one that it does not write.",
             ));
         }

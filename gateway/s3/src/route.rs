@@ -309,10 +309,9 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("location", "GET") => Ok(Operation::GetBucketLocation),
         ("uploads", "GET") => Ok(Operation::ListMultipartUploads),
         ("delete", "POST") => Ok(Operation::DeleteObjects),
-        ("part" | "uploadId" | "partNumber" | "attributes", _) => Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
-            "A key must be specified",
-        )),
+        ("part" | "uploadId" | "partNumber" | "attributes", _) => {
+            Err(S3Error::invalid_request("A key must be specified"))
+        }
         (name, _) => Err(method_not_allowed(method, name_upper(name))),
     }
 }
@@ -396,12 +395,10 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
             "partNumber",
             query.get("partNumber").unwrap_or(""),
         )),
-        (Some("uploads"), "GET") => Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
+        (Some("uploads"), "GET") => Err(S3Error::invalid_request(
             "Key is not expected for the GET method ?uploads subresource",
         )),
-        (Some("versions"), "GET") => Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
+        (Some("versions"), "GET") => Err(S3Error::invalid_request(
             "There is no such thing as the ?versions sub-resource for a key",
         )),
         (name, _) => Err(method_not_allowed(

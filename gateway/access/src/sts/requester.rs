@@ -222,7 +222,7 @@ async fn access_key(
     // A disabled user's policies deny everything, but they do not govern the roles that it has assumed.
     if key.principal.as_ref().is_some_and(|it| it.is_disabled) {
         let why = "The user of these credentials is disabled.";
-        return Err(S3Error::with_message(ErrorCode::AccessDenied, why));
+        return Err(S3Error::access_denied(why));
     }
     Ok(key)
 }

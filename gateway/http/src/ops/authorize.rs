@@ -350,7 +350,7 @@ impl RequestContext {
             "User: {} is not authorized to perform: iam:PassRole on resource: {resource}. Ask an administrator of the account to set the rule, or to grant that right.",
             key.arn()
         );
-        Err(S3Error::with_message(ErrorCode::AccessDenied, why))
+        Err(S3Error::access_denied(why))
     }
 
     /// The request's context for policies, if there are any. `found`: the accessed object, if it has already been read.

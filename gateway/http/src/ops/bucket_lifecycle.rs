@@ -107,10 +107,9 @@ fn smallest_of(headers: &HeaderMap) -> Result<TransitionMinimumSize, S3Error> {
     };
     let name = String::from_utf8_lossy(value.as_bytes());
     TransitionMinimumSize::from_name(&name).ok_or_else(|| {
-        S3Error::with_message(
-            ErrorCode::InvalidRequest,
-            format!("Invalid TransitionDefaultMinimumObjectSize found: {name}"),
-        )
+        S3Error::invalid_request(format!(
+            "Invalid TransitionDefaultMinimumObjectSize found: {name}"
+        ))
     })
 }
 

@@ -44,8 +44,7 @@ pub(super) async fn put_bucket_policy(
     }
     let block = bucket.access_block();
     if block.block_policy && policy.is_public() {
-        return Err(S3Error::with_message(
-            ErrorCode::AccessDenied,
+        return Err(S3Error::access_denied(
             "The policy is public, and the bucket's public access block refuses public policies.",
         )
         .into());

@@ -98,8 +98,7 @@ async fn open_once(
 fn refuse_marker(failure: OperationError) -> OperationError {
     match failure {
         OperationError::Refused(error) if error.code == ErrorCode::MethodNotAllowed => {
-            S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            S3Error::invalid_request(
                 "The source of a copy request may not specifically refer to a delete marker by version id.",
             )
             .into()

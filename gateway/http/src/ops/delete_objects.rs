@@ -51,8 +51,7 @@ pub(super) async fn delete_objects(
     // A flipped bit in the list would delete the wrong object.
     let is_signed = matches!(request.verified.payload(), PayloadMode::Hash(_));
     if !is_signed && !RequestChecksums::parse(request.headers())?.is_some() {
-        return Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
+        return Err(S3Error::invalid_request(
             "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
         )
         .into());

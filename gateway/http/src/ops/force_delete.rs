@@ -79,7 +79,7 @@ async fn purge(
     bucket.check_write(Operation::DeleteObjects, request.now_ms())?;
     if bucket.lock.is_some() || bucket.snapshots.generations().next().is_some() {
         let why = "A forced delete is not allowed in a bucket with object lock or snapshots.";
-        return Err(S3Error::with_message(ErrorCode::InvalidRequest, why).into());
+        return Err(S3Error::invalid_request(why).into());
     }
     let batch = request.implied(Operation::DeleteObjects, None, request.headers().clone())?;
     for pass in [Pass::Authorize, Pass::DeleteOlderVersions, Pass::DeleteRest] {

@@ -55,8 +55,7 @@ pub(super) async fn get_object(
     overrides.refuse_if_anonymous(request.key.is_none())?;
     let part = part_number(&request.routed.query)?;
     if part.is_some() && request.headers().contains_key(RANGE) {
-        return Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
+        return Err(S3Error::invalid_request(
             "Cannot specify both Range header and partNumber query parameter",
         )
         .into());

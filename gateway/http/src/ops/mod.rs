@@ -464,8 +464,7 @@ fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<()
         _ if incoming.is_empty() => Ok(()),
         // S3 ignores the body of a read. It is left on the connection, which closes after the answer.
         _ if [Method::GET, Method::HEAD].contains(&request.parts.method) => Ok(()),
-        Operation::CopyObject | Operation::UploadPartCopy => Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
+        Operation::CopyObject | Operation::UploadPartCopy => Err(S3Error::invalid_request(
             "A copy request must not have a body.",
         )),
         _ => Err(ErrorCode::UnexpectedContent.into()),

@@ -46,7 +46,7 @@ pub(super) async fn receive_replica(
     request.require_form(ExtensionTag::BUCKET_REPLICAS, operation.name())?;
     if !matches!(request.verified.payload(), PayloadMode::Unsigned) {
         let message = "A replica carries its own digests, so its payload must be unsigned.";
-        return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
+        return Err(S3Error::invalid_request(message).into());
     }
     let seen = request.routed.query.get(SITE_REVISION);
     let is_of_site = request.key.as_ref().is_some_and(|it| it.is_of_peer_site());

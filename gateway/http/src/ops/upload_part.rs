@@ -9,7 +9,7 @@ use ringfort_objects::limits::check_put_size;
 use ringfort_objects::multipart::part_algorithm;
 use ringfort_objects::upload_encryption;
 use ringfort_s3::checksum::ChecksumAlgorithm;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::paging::part_number;
 use ringfort_s3::payload::PayloadReader;
@@ -82,12 +82,9 @@ fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Resu
     if sent.map_or(!is_composite, |sent| sent == expected) {
         return Ok(());
     }
-    Err(S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        format!(
-            "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum Type: {}",
-            expected.name().to_ascii_lowercase(),
-            sent.map_or("null", |sent| sent.name()).to_ascii_lowercase()
-        ),
-    ))
+    Err(S3Error::invalid_request(format!(
+        "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum Type: {}",
+        expected.name().to_ascii_lowercase(),
+        sent.map_or("null", |sent| sent.name()).to_ascii_lowercase()
+    )))
 }

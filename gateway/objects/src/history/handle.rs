@@ -205,10 +205,7 @@ impl HistoryHandle<'_> {
                 }
                 if self.0.bucket.lock.is_none() && lock(&head.extensions) != Lock::default() {
                     let message = "Bucket is missing Object Lock Configuration";
-                    return Ok(Err(S3Error::with_message(
-                        ErrorCode::InvalidRequest,
-                        message,
-                    )));
+                    return Ok(Err(S3Error::invalid_request(message)));
                 }
                 Ok(edit.amend(position, *head)?.map_err(refuse_held))
             });

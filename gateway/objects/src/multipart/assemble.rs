@@ -120,14 +120,11 @@ fn check_unnamed(upload: &OpenUpload, number: u16) -> Result<(), S3Error> {
     let Some((kind, true)) = upload.checksum else {
         return Ok(());
     };
-    Err(S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        format!(
-            "The upload was created using a {} checksum. The complete request must include the checksum for each part. It was \
-             missing for part {number} in the request.",
-            to_algorithm(kind).name().to_ascii_lowercase()
-        ),
-    ))
+    Err(S3Error::invalid_request(format!(
+        "The upload was created using a {} checksum. The complete request must include the checksum for each part. It was \
+         missing for part {number} in the request.",
+        to_algorithm(kind).name().to_ascii_lowercase()
+    )))
 }
 
 fn check_sizes(used: &[(u16, PartHead)], part_bytes_min: u64) -> Result<(), S3Error> {

@@ -29,13 +29,10 @@ impl ExpectedObject {
         if begun == Some(kind) {
             return Ok(());
         }
-        Err(S3Error::with_message(
-            ErrorCode::InvalidRequest,
-            format!(
-                "The upload was created using the {} checksum mode. The complete request must use the same checksum mode.",
-                begun.map_or("null", ChecksumType::name)
-            ),
-        ))
+        Err(S3Error::invalid_request(format!(
+            "The upload was created using the {} checksum mode. The complete request must use the same checksum mode.",
+            begun.map_or("null", ChecksumType::name)
+        )))
     }
 
     /// Size and checksum of the object, as the client expects them.
@@ -74,16 +71,13 @@ fn check_size(promised: &str, size: u64) -> Result<(), S3Error> {
     let is_negative = promised.strip_prefix('-').is_some_and(|digits| {
         !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
     });
-    Err(S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        if is_negative {
-            format!("Value for x-amz-mp-object-size header is less than zero: '{promised}'")
-        } else {
-            format!(
-                "The provided 'x-amz-mp-object-size' header value {promised} does not match what was computed: {size}"
-            )
-        },
-    ))
+    Err(S3Error::invalid_request(if is_negative {
+        format!("Value for x-amz-mp-object-size header is less than zero: '{promised}'")
+    } else {
+        format!(
+            "The provided 'x-amz-mp-object-size' header value {promised} does not match what was computed: {size}"
+        )
+    }))
 }
 
 #[cfg(test)]

@@ -141,8 +141,7 @@ impl RequestedAcl {
             }
         }
         match headers.get(CANNED) {
-            Some(_) if names_grants => Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            Some(_) if names_grants => Err(S3Error::invalid_request(
                 "Specifying both Canned ACLs and Header Grants is not allowed",
             )),
             Some(name) => {

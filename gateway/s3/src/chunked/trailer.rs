@@ -96,10 +96,7 @@ impl TrailerSection {
             })
             .ok_or_else(malformed)?;
         let checksum = ChecksumValue::parse(algorithm, value).ok_or_else(|| {
-            S3Error::with_message(
-                ErrorCode::InvalidRequest,
-                format!("Value for {name} trailing header is invalid."),
-            )
+            S3Error::invalid_request(format!("Value for {name} trailing header is invalid."))
         })?;
         self.checksum = Some(checksum);
         self.canonical

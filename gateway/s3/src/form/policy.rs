@@ -175,10 +175,7 @@ fn invalid(why: impl std::fmt::Display) -> S3Error {
 }
 
 fn denied(why: impl std::fmt::Display) -> S3Error {
-    S3Error::with_message(
-        ErrorCode::AccessDenied,
-        format!("Invalid according to Policy: {why}"),
-    )
+    S3Error::access_denied(format!("Invalid according to Policy: {why}"))
 }
 
 #[cfg(test)]

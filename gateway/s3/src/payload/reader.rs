@@ -109,8 +109,7 @@ impl PayloadReader {
         };
         let has_trailer = !matches!(framing, None | Some(ChunkFraming::Signed(_)));
         if checksums.trailer().is_some() && !has_trailer {
-            return Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "x-amz-trailer was sent, but x-amz-content-sha256 does not announce a trailer",
             ));
         }

@@ -6,7 +6,7 @@ use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
 use crate::cors::{Cors, CorsRule};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 
 const ROOT: &str = "CORSConfiguration";
 const RULES_MAX: usize = 100;
@@ -41,7 +41,7 @@ pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
             check_written(&write_cors(&cors), SETTING_BYTES_MAX)?;
             Ok(cors)
         }
-        _ => Err(invalid(format!(
+        _ => Err(S3Error::invalid_request(format!(
             "The number of CORS rules should not exceed allowed limit of {RULES_MAX} rules."
         ))),
     }
@@ -56,10 +56,10 @@ fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
             rule.methods.push(text.to_owned());
             Ok(())
         }
-        "AllowedMethod" => Err(invalid(format!(
+        "AllowedMethod" => Err(S3Error::invalid_request(format!(
             "Found unsupported HTTP method in CORS config. Unsupported method is {text}"
         ))),
-        "AllowedOrigin" | "AllowedHeader" if has_stars => Err(invalid(format!(
+        "AllowedOrigin" | "AllowedHeader" if has_stars => Err(S3Error::invalid_request(format!(
             "{name} \"{text}\" can not have more than one wildcard."
         ))),
         "AllowedOrigin" if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()) => {
@@ -70,7 +70,7 @@ fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
             rule.headers.push(text.to_owned());
             Ok(())
         }
-        "ExposeHeader" if text.contains('*') => Err(invalid(format!(
+        "ExposeHeader" if text.contains('*') => Err(S3Error::invalid_request(format!(
             "ExposeHeader \"{text}\" contains wildcard. We currently do not support wildcard for ExposeHeader."
         ))),
         "ExposeHeader" if is_name(text) => {
@@ -92,10 +92,6 @@ fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
 fn is_name(text: &str) -> bool {
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_token)
-}
-
-fn invalid(message: String) -> S3Error {
-    S3Error::with_message(ErrorCode::InvalidRequest, message)
 }
 
 /// Writes the rules as they were set.
@@ -123,6 +119,7 @@ pub fn write_cors(cors: &Cors) -> String {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     const LEAST: &str =
         "<AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://*.a.test</AllowedOrigin>";

@@ -7,7 +7,7 @@ use super::malformed::{check_count, unexpected};
 use super::read::walk_body;
 use super::write::Document;
 use super::{RULES_BYTES_MAX, check_written};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::lifecycle::{Expiration, Filter, FilterPlace, Lifecycle, Rule, TransitionMinimumSize};
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ fn check_version(rules: &[RuleBuilder]) -> Result<(), S3Error> {
         }
         false => "Filter element can only be used in Lifecycle V2.",
     };
-    Err(S3Error::with_message(ErrorCode::InvalidRequest, message))
+    Err(S3Error::invalid_request(message))
 }
 
 /// Writes the rules as they were set.

@@ -158,7 +158,7 @@ impl RuleBuilder {
             && abort_days.is_none()
             && self.transitions.is_empty()
         {
-            return Err(invalid(
+            return Err(S3Error::invalid_request(
                 "At least one action needs to be specified in a rule",
             ));
         }
@@ -170,7 +170,7 @@ impl RuleBuilder {
             check_bare(&filter, "ExpiredObjectDeleteMarker")?;
         }
         if filter.place == FilterPlace::Rule && older.is_some_and(|older| older.newer.is_some()) {
-            return Err(invalid(
+            return Err(S3Error::invalid_request(
                 "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
             ));
         }
@@ -276,10 +276,12 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
         .as_ref()
         .is_some_and(|prefix| prefix.len() > PREFIX_BYTES_MAX)
     {
-        return Err(invalid("The maximum size of a prefix is 1024."));
+        return Err(S3Error::invalid_request(
+            "The maximum size of a prefix is 1024.",
+        ));
     }
     if filter.size_above.is_some_and(|size| size > SIZE_MAX) {
-        return Err(invalid(
+        return Err(S3Error::invalid_request(
             "'ObjectSizeGreaterThan' should be between 0 and 1099511627776000.",
         ));
     }
@@ -287,12 +289,12 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
         .size_below
         .is_some_and(|size| !(1..=SIZE_MAX).contains(&size))
     {
-        return Err(invalid(
+        return Err(S3Error::invalid_request(
             "'ObjectSizeLessThan' should be between 1 and 1099511627776000.",
         ));
     }
     match filter.size_above.zip(filter.size_below) {
-        Some((above, below)) if above >= below => Err(invalid(
+        Some((above, below)) if above >= below => Err(S3Error::invalid_request(
             "'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.",
         )),
         _ => Ok(()),
@@ -308,7 +310,9 @@ fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
             ..error
         })?;
         if !keys.insert(tag.0.as_str()) {
-            return Err(invalid("Duplicate Tag Keys are not allowed."));
+            return Err(S3Error::invalid_request(
+                "Duplicate Tag Keys are not allowed.",
+            ));
         }
     }
     Ok(tags)
@@ -324,13 +328,9 @@ fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
         (true, Some(_)) => "Object Size",
         (true, None) => return Ok(()),
     };
-    Err(invalid(format!(
+    Err(S3Error::invalid_request(format!(
         "{action} cannot be specified with {what}."
     )))
-}
-
-pub(super) fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
-    S3Error::with_message(ErrorCode::InvalidRequest, message)
 }
 
 /// A number of days or versions. The last name in `path` is its element.

@@ -1,6 +1,6 @@
 //! Reads, checks and writes the transitions of a lifecycle rule.
 
-use super::lifecycle_rule::{invalid, midnight, positive};
+use super::lifecycle_rule::{midnight, positive};
 use super::malformed::{malformed, number, required, wrong_value};
 use super::write::Document;
 use crate::error::S3Error;
@@ -69,7 +69,7 @@ pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
                 TransitionTime::Noncurrent { newer: Some(_), .. }
             )
         {
-            return Err(invalid(
+            return Err(S3Error::invalid_request(
                 "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
             ));
         }
@@ -78,7 +78,7 @@ pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
             .filter(|it| it.action() == action)
         {
             if other.class == transition.class {
-                return Err(invalid(format!(
+                return Err(S3Error::invalid_request(format!(
                     "'StorageClass' must be different for '{action}' actions in same 'Rule'"
                 )));
             }
@@ -119,7 +119,7 @@ fn check_order(
     later_action: &str,
 ) -> Result<(), S3Error> {
     if discriminant(&first.time) != discriminant(&later) {
-        return Err(invalid(
+        return Err(S3Error::invalid_request(
             "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule",
         ));
     }

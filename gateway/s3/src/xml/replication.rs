@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketReplication.html>).
 
 use super::lifecycle::write_filter;
-use super::lifecycle_rule::{RuleBuilder, invalid};
+use super::lifecycle_rule::RuleBuilder;
 use super::malformed::{
     check_count, is_enabled, malformed, missing, number, repeated, required, unexpected,
     wrong_value,
@@ -86,7 +86,9 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
         }
         match rule.priority {
             Some(priority) if !priorities.insert(priority) => {
-                return Err(invalid(format!("Found duplicate priority {priority}")));
+                return Err(S3Error::invalid_request(format!(
+                    "Found duplicate priority {priority}"
+                )));
             }
             Some(_) => {}
             None => prefixes.push(rule.prefix()),
@@ -97,12 +99,12 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
     }
     prefixes.sort_unstable();
     if let Some([one, other]) = prefixes.windows(2).find(|two| two[1].starts_with(two[0])) {
-        return Err(invalid(format!(
+        return Err(S3Error::invalid_request(format!(
             "Found overlapping prefixes '{one}' and '{other}'"
         )));
     }
     if replication.destinations().len() > DESTINATIONS_MAX {
-        return Err(invalid(format!(
+        return Err(S3Error::invalid_request(format!(
             "A bucket can be replicated to at most {DESTINATIONS_MAX} destinations."
         )));
     }
@@ -257,12 +259,12 @@ fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
     }
     let deletes = rule.replicates_markers() || rule.version_deletes == Some(true);
     if deletes && !rule.filter.tags.is_empty() {
-        return Err(invalid(
+        return Err(S3Error::invalid_request(
             "Delete marker replication is not supported if any Tag filter is specified. Please refer to S3 Developer Guide for more information.",
         ));
     }
     if rule.kms_objects == Some(true) && rule.kms_key.is_none() {
-        return Err(invalid(
+        return Err(S3Error::invalid_request(
             "ReplicaKmsKeyID must be specified if SseKmsEncryptedObjects tag is present.",
         ));
     }
@@ -278,7 +280,7 @@ fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
 }
 
 fn wrong_schema(what: &str) -> S3Error {
-    invalid(format!(
+    S3Error::invalid_request(format!(
         "{what} for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information."
     ))
 }

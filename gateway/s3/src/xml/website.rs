@@ -5,7 +5,7 @@ use super::malformed::{malformed, missing, number, unexpected};
 use super::read::{set_once, walk_body};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 use crate::website::{KeyReplacement, RoutingRule, Website};
 
 const ROOT: &str = "WebsiteConfiguration";
@@ -55,7 +55,7 @@ fn read_elements(body: &[u8]) -> Result<Website, S3Error> {
         )),
         (Some(host), _) => Ok(Website::Elsewhere { host, protocol }),
         (None, _) if protocol.is_some() => Err(missing("RedirectAllRequestsTo/HostName")),
-        (None, _) if rules.len() > RULES_MAX => Err(invalid(format!(
+        (None, _) if rules.len() > RULES_MAX => Err(S3Error::invalid_request(format!(
             "{} routing rules provided, the number of routing rules in a website configuration is limited to {RULES_MAX}.",
             rules.len()
         ))),
@@ -90,7 +90,7 @@ impl RuleBuilder {
     fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
         match path {
             ["Condition"] if self.rule.key_prefix.is_none() && self.rule.error_status.is_none() => {
-                Err(invalid(
+                Err(S3Error::invalid_request(
                     "Condition cannot be empty. To redirect all requests without a condition, the condition element shouldn't \
                      be present.",
                 ))
@@ -109,7 +109,7 @@ impl RuleBuilder {
             ["Condition", name @ "HttpErrorCodeReturnedEquals"] => {
                 let status: u16 = number(name, &text)?;
                 if !matches!(status, 400..=417 | 500..=505) {
-                    return Err(invalid(format!(
+                    return Err(S3Error::invalid_request(format!(
                         "The provided HTTP error code ({status}) is not valid. Valid codes are 4XX or 5XX."
                     )));
                 }
@@ -122,7 +122,7 @@ impl RuleBuilder {
             ["Redirect", name @ "HttpRedirectCode"] => {
                 let status: u16 = number(name, &text)?;
                 if !matches!(status, 301..=305 | 307 | 308) {
-                    return Err(invalid(format!(
+                    return Err(S3Error::invalid_request(format!(
                         "The provided HTTP redirect code ({status}) is not valid. Valid codes are 3XX except 300."
                     )));
                 }
@@ -138,7 +138,7 @@ impl RuleBuilder {
         }
         self.rule.key = match (self.prefix, self.key) {
             (Some(_), Some(_)) => {
-                return Err(invalid(
+                return Err(S3Error::invalid_request(
                     "You can only define ReplaceKeyPrefix or ReplaceKey but not both.",
                 ));
             }
@@ -158,7 +158,9 @@ fn host_name(text: &str) -> Result<String, S3Error> {
     // A second slash means that the "host" is a scheme.
     let is_path = !path.starts_with('/') && !path.contains(char::is_control);
     if host.is_empty() || !host.bytes().all(is_of_a_host) || !is_path {
-        return Err(invalid("The provided host name is not valid."));
+        return Err(S3Error::invalid_request(
+            "The provided host name is not valid.",
+        ));
     }
     Ok(text.to_owned())
 }
@@ -166,14 +168,10 @@ fn host_name(text: &str) -> Result<String, S3Error> {
 fn protocol_name(text: &str) -> Result<String, S3Error> {
     match text.trim() {
         name @ ("http" | "https") => Ok(name.to_owned()),
-        _ => Err(invalid(
+        _ => Err(S3Error::invalid_request(
             "Invalid protocol, protocol can be http or https. If not defined the protocol will be selected automatically.",
         )),
     }
-}
-
-fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
-    S3Error::with_message(ErrorCode::InvalidRequest, message)
 }
 
 /// Writes the settings as they were set.
@@ -239,6 +237,7 @@ fn write_rule(document: &mut Document, rule: &RoutingRule) {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     const INDEX: &str = "<IndexDocument><Suffix>i.html</Suffix></IndexDocument>";
 

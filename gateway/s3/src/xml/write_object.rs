@@ -1,7 +1,7 @@
 //! Answers about objects: CopyObject, UploadPartCopy, DeleteObjects, GetObjectAttributes.
 
 use super::write::{Checksums, Document};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 
 fn copy_result(
     root: &'static str,
@@ -111,8 +111,7 @@ impl RequestedAttributes {
             }
         }
         if wanted == Self::default() {
-            return Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "The x-amz-object-attributes header specifying the attributes to be retrieved is either missing or empty",
             ));
         }
@@ -216,6 +215,7 @@ fn object_parts(document: &mut Document, parts: &AttributesParts) {
 mod tests {
     use super::super::write::tests::leaves;
     use super::*;
+    use crate::error::ErrorCode;
 
     fn crc() -> Checksums {
         Checksums {
