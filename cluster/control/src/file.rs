@@ -9,6 +9,12 @@
 //! checksummed file:  magic "RFCF" (4) | kind (1) | format version (1) | body length, u32 BE (4) | crc32c of body, u32 BE (4) | body
 //! ```
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the one file of control that touches the file system"
+)]
+
+use serde::de::DeserializeOwned;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -129,11 +135,6 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
 }
 
 /// Creates a fresh file. Its content is durable; its name is not yet.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
     let mode = match secrecy {
         Secrecy::Secret => 0o600,
@@ -156,10 +157,6 @@ fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileE
     file.sync_all().map_err(io_error("sync", fresh))
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the one file of control that touches the file system"
-)]
 fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     fs::rename(from, to).map_err(io_error("rename", from))
 }
@@ -168,11 +165,6 @@ fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
 ///
 /// # Errors
 /// I/O errors, or a file of absurd size.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -193,11 +185,6 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 ///
 /// # Errors
 /// I/O errors.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 pub fn create_folder(path: &Path) -> Result<(), FileError> {
     if fs::metadata(path).is_ok_and(|found| found.is_dir()) {
         return Ok(());
@@ -231,11 +218,6 @@ pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
 ///
 /// # Errors
 /// I/O errors.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 pub fn remove(path: &Path) -> Result<bool, FileError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -249,11 +231,6 @@ pub fn remove(path: &Path) -> Result<bool, FileError> {
 ///
 /// # Errors
 /// I/O errors.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
     let found = fs::metadata(path).map_err(io_error("inspect", path))?;
     Ok(found.permissions().mode() & 0o077 != 0)
@@ -280,11 +257,6 @@ impl FolderLock {
 ///
 /// # Errors
 /// `None` inside: another process has it.
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
     let path = folder.join("lock");
     let file = OpenOptions::new()
@@ -342,6 +314,24 @@ pub fn unframe(kind: Kind, bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
     Ok((head[VERSION_AT], body))
 }
 
+/// Decodes the bytes of the checksummed file at `path`.
+///
+/// # Errors
+/// The file is damaged, or has none of these format versions.
+pub fn decode<T: DeserializeOwned>(
+    kind: Kind,
+    versions: &[u8],
+    path: &Path,
+    bytes: &[u8],
+) -> Result<T, FileError> {
+    let (version, body) = unframe(kind, bytes).map_err(|why| damaged(path, why))?;
+    if !versions.contains(&version) {
+        let why = format!("this release does not support its format version {version}");
+        return Err(damaged(path, why));
+    }
+    postcard::from_bytes(body).map_err(|error| damaged(path, error.to_string()))
+}
+
 /// A damaged file.
 #[must_use]
 pub fn damaged(path: &Path, why: impl Into<String>) -> FileError {
@@ -351,11 +341,6 @@ pub fn damaged(path: &Path, why: impl Into<String>) -> FileError {
     }
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "the one file of control that touches the file system"
-)]
 fn sync_folder(folder: &Path) -> Result<(), FileError> {
     File::open(folder)
         .and_then(|folder| folder.sync_all())

@@ -153,13 +153,7 @@ impl Horizons {
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<SavedHorizons, FileError> {
-    let (version, body) =
-        file::unframe(Kind::Horizons, bytes).map_err(|why| file::damaged(path, why))?;
-    if version != FORMAT_VERSION {
-        let why = format!("this release does not support its format version {version}");
-        return Err(file::damaged(path, why));
-    }
-    postcard::from_bytes(body).map_err(|error| file::damaged(path, error.to_string()))
+    file::decode(Kind::Horizons, &[FORMAT_VERSION], path, bytes)
 }
 
 #[cfg(test)]

@@ -199,18 +199,12 @@ fn encode(layout: &Layout) -> Vec<u8> {
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<Layout, FileError> {
-    let (version, body) =
-        file::unframe(Kind::Layout, bytes).map_err(|why| file::damaged(path, why))?;
-    let layout = match version {
-        FORMAT_VERSION | FORMAT_VERSION_WITH_LEVEL => postcard::from_bytes(body),
-        _ => {
-            return Err(file::damaged(
-                path,
-                format!("this release does not support its format version {version}"),
-            ));
-        }
-    };
-    layout.map_err(|error| file::damaged(path, error.to_string()))
+    file::decode(
+        Kind::Layout,
+        &[FORMAT_VERSION, FORMAT_VERSION_WITH_LEVEL],
+        path,
+        bytes,
+    )
 }
 
 #[cfg(test)]

@@ -216,16 +216,7 @@ fn judge(
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<State, FileError> {
-    let (version, body) =
-        file::unframe(Kind::Recovery, bytes).map_err(|why| file::damaged(path, why))?;
-    let state = match version {
-        FORMAT_VERSION => postcard::from_bytes(body),
-        _ => {
-            let why = format!("this release does not support its format version {version}");
-            return Err(file::damaged(path, why));
-        }
-    };
-    state.map_err(|error| file::damaged(path, error.to_string()))
+    file::decode(Kind::Recovery, &[FORMAT_VERSION], path, bytes)
 }
 
 #[cfg(test)]

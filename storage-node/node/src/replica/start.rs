@@ -198,13 +198,7 @@ fn write(path: &Path, noted: &BootRecord) -> Result<(), FileError> {
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<BootRecord, FileError> {
-    let (version, body) =
-        file::unframe(Kind::Boot, bytes).map_err(|why| file::damaged(path, why))?;
-    if version != FORMAT_VERSION {
-        let why = format!("this release does not support its format version {version}");
-        return Err(file::damaged(path, why));
-    }
-    postcard::from_bytes(body).map_err(|error| file::damaged(path, error.to_string()))
+    file::decode(Kind::Boot, &[FORMAT_VERSION], path, bytes)
 }
 
 #[cfg(test)]
