@@ -166,10 +166,7 @@ pub struct Row {
 impl Row {
     /// The partition's members, including leaving and joining ones: each disk that may hold some of it.
     pub fn holders(&self) -> impl Iterator<Item = &Member> {
-        let (old, new): (&[Member], &[Member]) = match &self.members {
-            Members::Stable(members) => (members, &[]),
-            Members::Joint { old, new } => (old, new),
-        };
+        let (old, new) = self.members.sets();
         let is_new = |member: &&Member| !old.iter().any(|other| other.disk == member.disk);
         old.iter().chain(new.iter().filter(is_new))
     }
@@ -188,6 +185,13 @@ impl Row {
         match &self.members {
             Members::Stable(members) | Members::Joint { old: members, .. } => members,
         }
+    }
+
+    /// The disks that a move adds, by index; none if the partition is not moving.
+    pub fn newcomers(&self) -> impl Iterator<Item = usize> {
+        let (old, new) = self.members.sets();
+        let added = new.iter().filter(move |member| !old.contains(member));
+        added.map(|member| usize::from(member.disk))
     }
 
     /// Whether the partition is moving.
@@ -209,6 +213,17 @@ pub enum Members {
         /// The members that will hold the partition.
         new: Vec<Member>,
     },
+}
+
+impl Members {
+    /// The old set and the new one, which is empty unless the partition is moving.
+    #[must_use]
+    pub fn sets(&self) -> (&[Member], &[Member]) {
+        match self {
+            Self::Stable(members) => (members, &[]),
+            Self::Joint { old, new } => (old, new),
+        }
+    }
 }
 
 /// A disk in a row.

@@ -254,21 +254,9 @@ fn under_way(layout: &Layout) -> Vec<(PartitionId, usize)> {
     let rows = layout.rows.iter().enumerate();
     rows.flat_map(|(number, row)| {
         let partition = u32::try_from(number).map(PartitionId).unwrap_or_default();
-        newcomers(row).map(move |disk| (partition, disk))
+        row.newcomers().map(move |disk| (partition, disk))
     })
     .collect()
-}
-
-fn newcomers(row: &Row) -> impl Iterator<Item = usize> {
-    let is_new = |disk: u16| match &row.members {
-        crate::layout::Members::Stable(_) => false,
-        crate::layout::Members::Joint { old, new } => {
-            let here = new.iter().find(|member| member.disk == disk);
-            here.is_some_and(|member| !old.contains(member))
-        }
-    };
-    let wanted = row.wanted().iter().map(|member| member.disk);
-    wanted.filter(move |disk| is_new(*disk)).map(usize::from)
 }
 
 /// How many partitions each disk of `layout` is a member of in `before`, which may number disks differently.

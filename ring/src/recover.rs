@@ -334,10 +334,7 @@ fn judge(
         let left = set.iter().filter(is_there).filter(|one| !is_unwell(one));
         left.copied().collect()
     };
-    let (old, new): (&[Member], &[Member]) = match members {
-        Members::Stable(members) => (members, &[]),
-        Members::Joint { old, new } => (old, new),
-    };
+    let (old, new) = members.sets();
     let (old_left, new_left) = (left(old), left(new));
     let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
     if layout.pool_of(partition).is_some() {

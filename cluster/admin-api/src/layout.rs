@@ -5,7 +5,7 @@ use crate::endpoints;
 use crate::figures::bytes;
 use ringfort_ring::assign::shares;
 use ringfort_ring::id::DiskId;
-use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
+use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::plan::{Preview, Standing, standing};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -258,8 +258,7 @@ fn disks_of(layout: &Layout) -> Vec<LayoutDisk> {
         for member in row.holders() {
             held[usize::from(member.disk)] += 1;
         }
-        let newcomers = newcomers(row);
-        newcomers.for_each(|disk| coming[disk] += 1);
+        row.newcomers().for_each(|disk| coming[disk] += 1);
     }
     let disks = layout.disks.iter().zip(shares(layout)).enumerate();
     disks
@@ -277,17 +276,6 @@ fn disks_of(layout: &Layout) -> Vec<LayoutDisk> {
             share: wide(share),
         })
         .collect()
-}
-
-fn newcomers(row: &Row) -> impl Iterator<Item = usize> {
-    let old = match &row.members {
-        ringfort_ring::layout::Members::Joint { old, .. } => Some(old),
-        ringfort_ring::layout::Members::Stable(_) => None,
-    };
-    let is_new =
-        move |member: &&ringfort_ring::layout::Member| old.is_some_and(|old| !old.contains(member));
-    let wanted = row.wanted().iter().filter(is_new);
-    wanted.map(|member| usize::from(member.disk))
 }
 
 impl From<Standing> for Evenness {

@@ -14,7 +14,7 @@
 
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, DiskId, Epoch, NodeId};
-use ringfort_ring::layout::{Layout, Members};
+use ringfort_ring::layout::Layout;
 use ringfort_wire::message::{ClaimAnswer, DiskClaim};
 use std::collections::BTreeMap;
 
@@ -89,10 +89,7 @@ fn take(
 /// Whether all of the disk's identities in the layout had joined by that epoch.
 fn covers_all(layout: &Layout, disk: usize, given_up: Epoch) -> bool {
     let mut held = layout.rows.iter().flat_map(|row| {
-        let (old, new): (&[_], &[_]) = match &row.members {
-            Members::Stable(members) => (members, &[]),
-            Members::Joint { old, new } => (old, new),
-        };
+        let (old, new) = row.members.sets();
         old.iter().chain(new)
     });
     held.all(|member| usize::from(member.disk) != disk || member.joined <= given_up)

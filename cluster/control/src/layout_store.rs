@@ -199,12 +199,8 @@ fn encode(layout: &Layout) -> Vec<u8> {
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<Layout, FileError> {
-    file::decode(
-        Kind::Layout,
-        &[FORMAT_VERSION, FORMAT_VERSION_WITH_LEVEL],
-        path,
-        bytes,
-    )
+    let versions = [FORMAT_VERSION, FORMAT_VERSION_WITH_LEVEL];
+    file::decode(Kind::Layout, &versions, path, bytes)
 }
 
 #[cfg(test)]

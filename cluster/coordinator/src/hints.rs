@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use ringfort_ring::id::{DiskId, PartitionId};
-use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{ChunkId, RowKey};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
@@ -158,12 +158,8 @@ impl Hints {
 
 /// Whether a disk no longer takes part: it or its node is out, or has left the layout.
 fn is_out(layout: &Layout, disk: DiskId) -> bool {
-    let Some((_, entry)) = layout.disk(disk) else {
-        return true;
-    };
-    let node = layout.nodes.get(usize::from(entry.node));
-    entry.standing == DiskStanding::Out
-        || node.is_none_or(|node| node.standing == NodeStanding::Out)
+    let found = layout.disk(disk);
+    found.is_none_or(|(_, entry)| layout.is_disk_out(entry))
 }
 
 impl Coordinator {
@@ -269,6 +265,7 @@ impl Coordinator {
 mod tests {
     use super::*;
     use ringfort_ring::id::Epoch;
+    use ringfort_ring::layout::{DiskStanding, NodeStanding};
     use ringfort_types::id::{BucketId, ObjectKey, UploadId};
     use ringfort_types::manifest::BodyOwner;
 

@@ -199,15 +199,10 @@ fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, S3Error> {
         S3Error::new(ErrorCode::InvalidDigest).with_extra("Content-MD5", shown)
     };
     if values.next().is_some() || value.len() > 64 {
-        return Err(S3Error::invalid_request());
+        return Err(invalid());
     }
-    let bytes = BASE64
-        .decode(value.as_bytes())
-        .map_err(|_| S3Error::invalid_request())?;
-    bytes
-        .try_into()
-        .map(Some)
-        .map_err(|_| S3Error::invalid_request())
+    let bytes = BASE64.decode(value.as_bytes()).map_err(|_| invalid())?;
+    bytes.try_into().map(Some).map_err(|_| invalid())
 }
 
 /// The one `x-amz-checksum-<algorithm>` header of a body.

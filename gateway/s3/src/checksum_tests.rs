@@ -1,6 +1,7 @@
 //! The values of each algorithm, and how parts' checksums are combined.
 
 use super::*;
+use crate::error::ErrorCode;
 use proptest::prelude::*;
 
 fn checksum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> ChecksumValue {

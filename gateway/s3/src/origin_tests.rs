@@ -1,6 +1,7 @@
 //! Whose word on a client counts, and what it says.
 
 use super::*;
+use crate::error::ErrorCode;
 use http::header::{HeaderName, HeaderValue};
 
 const PROXY: &str = "10.0.0.1";

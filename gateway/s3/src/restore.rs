@@ -81,6 +81,7 @@ pub fn wants_restore_status(headers: &HeaderMap) -> Result<bool, S3Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
     use ErrorCode::{InvalidArgument, MalformedXML, NotImplemented};
 
     #[test]

@@ -9,7 +9,7 @@ use super::apportion::{apportion, widen};
 use super::partners::Partners;
 use super::room::Fit;
 use super::{Candidate, Caps, constraints, fits, is_receiving};
-use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
+use crate::layout::{Layout, Member};
 use crate::section::Section;
 use alloc::collections::BTreeSet;
 use alloc::vec;
@@ -85,12 +85,8 @@ pub fn shares(layout: &Layout) -> Vec<usize> {
 
 /// Whether a member's disk no longer takes part, so that its partitions must be rebuilt elsewhere.
 pub(crate) fn is_out(layout: &Layout, disk: u16) -> bool {
-    let Some(entry) = layout.disks.get(usize::from(disk)) else {
-        return true;
-    };
-    let node = layout.nodes.get(usize::from(entry.node));
-    entry.standing == DiskStanding::Out
-        || node.is_none_or(|node| node.standing == NodeStanding::Out)
+    let entry = layout.disks.get(usize::from(disk));
+    entry.is_none_or(|entry| layout.is_disk_out(entry))
 }
 
 /// A row under construction: members as indexes into the candidates.

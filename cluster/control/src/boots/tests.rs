@@ -2,7 +2,7 @@ use super::*;
 use crate::layout_store::tests::layout;
 use proptest::prelude::*;
 use ringfort_ring::id::{DiskId, Epoch};
-use ringfort_ring::layout::{DiskEntry, Member, NodeEntry};
+use ringfort_ring::layout::{DiskEntry, Member, Members, NodeEntry};
 
 const NODE: NodeId = NodeId::from_u128(1);
 const DISK: DiskId = DiskId::from_u128(10);

@@ -7,7 +7,7 @@
 
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
-use ringfort_ring::layout::{DiskStanding, Layout, Member, Members, NodeStanding};
+use ringfort_ring::layout::{DiskStanding, Layout, Member, NodeStanding};
 use ringfort_ring::liveness::{Health, Liveness};
 use ringfort_wire::message::{
     ClusterHealth, NodeCondition, NodeHealthReply, NodeWatch, Replication,
@@ -395,10 +395,7 @@ fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks)
         let partition = PartitionId(number);
         let is_member = |member: &Member| is_still(member.disk, partition, member.joined);
         let holds = |member: &Member| serves(member.disk) && is_member(member);
-        let (settled, coming): (&[Member], &[Member]) = match &row.members {
-            Members::Stable(members) => (members, &[]),
-            Members::Joint { old, new } => (old, new),
-        };
+        let (settled, coming) = row.members.sets();
         let mut copies: Vec<u16> = settled
             .iter()
             .filter(|member| holds(member))

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
+use crate::error::ErrorCode;
 use crate::lifecycle::NoncurrentExpiration;
 
 const ONE_DAY: &str = "<Expiration><Days>1</Days></Expiration>";

@@ -365,6 +365,7 @@ pub fn summarize(replication: &Replication) -> String {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     const V1: &str = "<Prefix>a</Prefix>";
     const V2: &str = "<Priority>1</Priority><Filter/><DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>";

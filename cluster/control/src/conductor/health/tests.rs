@@ -4,7 +4,7 @@ use super::*;
 use crate::conductor::testing::{disk_id, five_nodes, node_id};
 use ringfort_ring::assign::{Limits, advance};
 use ringfort_ring::change::{Change, LayoutChange, apply};
-use ringfort_ring::layout::Row;
+use ringfort_ring::layout::{Members, Row};
 use ringfort_ring::liveness::{Facts, LivenessSettings};
 use ringfort_wire::message::{Compared, SyncStatusReply};
 
