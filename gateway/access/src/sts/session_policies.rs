@@ -48,10 +48,7 @@ impl<'a> SessionPolicies<'a> {
         for arn in &self.arns {
             catalog.require_extended_policies("PolicyArns")?;
             match catalog.policy_by_arn(account, arn).await {
-                Ok(policy) => links.push(IdentityRef {
-                    name: policy.name,
-                    id: policy.id,
-                }),
+                Ok(policy) => links.push(policy.link()),
                 Err(IdentityError::Catalog(error)) => return Err(error.into()),
                 Err(error) => return Err(malformed(error.to_string())),
             }

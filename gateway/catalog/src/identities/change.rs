@@ -215,10 +215,7 @@ impl Catalog {
             return managed::link_to(name).ok_or_else(|| missing("policy of AWS", name));
         }
         let policy = self.managed_policy(account, name).await?;
-        Ok(IdentityRef {
-            name: policy.name,
-            id: policy.id,
-        })
+        Ok(policy.link())
     }
 
     /// Attaches a managed policy to a user or a group.

@@ -3,9 +3,9 @@
 use super::change::IdentityResult;
 use super::error::IdentityError;
 use super::imported::IdentityRights;
-use super::record::{Identity, IdentityKind, IdentityRef, KeyTerms, ManagedPolicy};
+use super::record::{Identity, IdentityKind, KeyTerms, ManagedPolicy};
 use super::role::{RoleTerms, SessionSeed};
-use super::rules::{KEYS_MAX, NewIdentity, check_inline};
+use super::rules::{NewIdentity, check_inline};
 use super::store::{POLICY, register};
 use crate::registers::Update;
 use crate::{Catalog, NewKey, RateLimit, Role, SharedLimit};
@@ -108,20 +108,7 @@ impl Catalog {
         terms: KeyTerms,
         limit: RateLimit,
     ) -> IdentityResult<()> {
-        let list = |user: &mut Identity| {
-            if !user.keys.iter().any(|known| known == id) {
-                user.keys.push(id.to_owned());
-            }
-            match user.keys.len() > KEYS_MAX {
-                true => Err(IdentityError::LimitExceeded(format!(
-                    "A user can have at most {KEYS_MAX} access keys"
-                ))),
-                false => Ok(()),
-            }
-        };
-        // The user's record comes first: a user without keys can be deleted at any time.
-        let whose = (account, IdentityKind::User, user);
-        let user = self.change_identity(whose, list).await?;
+        let user = self.list_key(account, user, id).await?;
         let spec = NewKey {
             id: Some(id.to_owned()),
             secret: Some(secret.to_owned()),
@@ -131,10 +118,7 @@ impl Catalog {
             owner: Some(account.to_owned()),
         };
         let terms = KeyTerms {
-            user: Some(IdentityRef {
-                name: user.name,
-                id: user.id,
-            }),
+            user: Some(user.link()),
             ..terms
         };
         Ok(self.declare_key(spec, terms, limit).await?)

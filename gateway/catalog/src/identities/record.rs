@@ -100,6 +100,15 @@ mod notes_pin {
 }
 
 impl Identity {
+    /// A link to it.
+    #[must_use]
+    pub fn link(&self) -> IdentityRef {
+        IdentityRef {
+            name: self.name.clone(),
+            id: self.id.clone(),
+        }
+    }
+
     /// Its ARN.
     #[must_use]
     pub fn arn(&self, kind: IdentityKind) -> String {
@@ -145,6 +154,15 @@ pub struct PolicyVersion {
 }
 
 impl ManagedPolicy {
+    /// A link to it.
+    #[must_use]
+    pub fn link(&self) -> IdentityRef {
+        IdentityRef {
+            name: self.name.clone(),
+            id: self.id.clone(),
+        }
+    }
+
     /// Its ARN.
     #[must_use]
     pub fn arn(&self) -> String {

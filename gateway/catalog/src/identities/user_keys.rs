@@ -2,7 +2,7 @@
 
 use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, IdentityRef, KeyTerms};
+use super::record::{Identity, IdentityKind, KeyTerms};
 use super::rules::KEYS_MAX;
 use crate::{AccessKey, Catalog, CatalogError, NewKey, Role, SharedLimit};
 use ringfort_wire::task::boxed;
@@ -39,26 +39,9 @@ impl Catalog {
     ) -> IdentityResult<AccessKey> {
         self.require_identities()?;
         let id = new.id.get_or_insert_with(|| self.new_id("RF1")).clone();
-        let change = |user: &mut Identity| {
-            if !user.keys.contains(&id) {
-                user.keys.push(id.clone());
-            }
-            match user.keys.len() > KEYS_MAX {
-                true => Err(IdentityError::LimitExceeded(format!(
-                    "A user can have at most {KEYS_MAX} access keys"
-                ))),
-                false => Ok(()),
-            }
-        };
-        // List the key in the user's record first: a user without keys can be deleted at any time.
-        let user = self
-            .change_identity((account, IdentityKind::User, user), change)
-            .await?;
+        let user = self.list_key(account, user, &id).await?;
         let terms = KeyTerms {
-            user: Some(IdentityRef {
-                name: user.name.clone(),
-                id: user.id,
-            }),
+            user: Some(user.link()),
             ..terms
         };
         let new = NewKey {
@@ -70,6 +53,28 @@ impl Catalog {
         };
         let (terms, limit) = SharedLimit::apply(shared, terms);
         Ok(self.create_limited_key(new, terms, limit).await?)
+    }
+
+    /// Puts a key on its user's list. This comes before the key is written: a user without keys can be deleted at any time.
+    pub(super) async fn list_key(
+        &self,
+        account: &str,
+        user: &str,
+        id: &str,
+    ) -> IdentityResult<Identity> {
+        let list = |user: &mut Identity| {
+            if !user.keys.iter().any(|known| known == id) {
+                user.keys.push(id.to_owned());
+            }
+            match user.keys.len() > KEYS_MAX {
+                true => Err(IdentityError::LimitExceeded(format!(
+                    "A user can have at most {KEYS_MAX} access keys"
+                ))),
+                false => Ok(()),
+            }
+        };
+        let whose = (account, IdentityKind::User, user);
+        self.change_identity(whose, list).await
     }
 
     /// The key with this id, if it belongs to this user.

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::{AdminError, AdminResult, Reply, policies, rights};
 use crate::identities::BOUNDARY_POLICY;
-use ringfort_catalog::{Identity, IdentityKind, IdentityRef, IdentityRights, LINKS_MAX};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRights, LINKS_MAX};
 use ringfort_policy::Context;
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
@@ -154,10 +154,7 @@ pub(super) async fn apply(
     for name in added {
         let policy = policies::attachable(call, name).await?;
         require(policy.arn(), true)?;
-        links.push(IdentityRef {
-            name: policy.name,
-            id: policy.id,
-        });
+        links.push(policy.link());
     }
     let edit = |rights: &mut IdentityRights| {
         rights.attached.retain(|link| !gone.contains(link));

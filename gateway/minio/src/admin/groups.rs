@@ -4,9 +4,7 @@ use super::attachments::policy_names;
 use super::call::{Call, read_json, read_status, status_name};
 use super::{AdminError, AdminResult, Reply, rights};
 use ringfort_catalog::audit::excerpt;
-use ringfort_catalog::{
-    Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights, NewIdentity,
-};
+use ringfort_catalog::{Identity, IdentityError, IdentityKind, IdentityRights, NewIdentity};
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use serde::Deserialize;
@@ -55,10 +53,7 @@ pub(super) async fn update(call: &mut Call) -> AdminResult {
         rights.groups.retain(|link| link.id != group.id);
         rights
             .groups
-            .extend((!change.is_remove).then(|| IdentityRef {
-                name: group.name.clone(),
-                id: group.id.clone(),
-            }));
+            .extend((!change.is_remove).then(|| group.link()));
     };
     for user in &mut users {
         *user = call

@@ -64,13 +64,7 @@ impl Writer<'_> {
                 catalog.set_policy_source(&policy, source).await?;
             }
             self.audit("ImportPolicy", name);
-            self.policies.insert(
-                name.clone(),
-                IdentityRef {
-                    name: policy.name,
-                    id: policy.id,
-                },
-            );
+            self.policies.insert(name.clone(), policy.link());
         }
         for (name, planned) in &plan.groups {
             let group = catalog
@@ -82,13 +76,7 @@ impl Writer<'_> {
                 )
                 .await?;
             self.audit("ImportGroup", name);
-            self.groups.insert(
-                name.clone(),
-                IdentityRef {
-                    name: group.name,
-                    id: group.id,
-                },
-            );
+            self.groups.insert(name.clone(), group.link());
         }
         for (name, planned) in &plan.users {
             let user = catalog
