@@ -3,7 +3,7 @@
 use super::IamResult;
 use super::access::{arn, require, signer, subject};
 use super::paging::page;
-use super::{rename, write};
+use super::write;
 use crate::query_api::{QueryRequest, Reply};
 use ringfort_catalog::{IdentityKind, NewIdentity};
 
@@ -45,11 +45,10 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
     let mut groups = call.service.catalog().identities(&key.owner, KIND).await?;
     groups.retain(|group| group.path.starts_with(prefix));
-    let mut reply = Reply::default();
-    page(&call.form, groups, |group| &group.name)?.write(&mut reply, "Groups", |reply, group| {
+    let page = page(&call.form, groups, |group| &group.name)?;
+    Ok(page.into_reply("Groups", |reply, group| {
         write::identity(reply, KIND, &group);
-    });
-    Ok(reply)
+    }))
 }
 
 pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
@@ -58,15 +57,10 @@ pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
     for link in &user.groups {
         groups.extend(catalog.identity_by(&user.account, KIND, link).await?);
     }
-    let mut reply = Reply::default();
-    page(&call.form, groups, |group| &group.name)?.write(&mut reply, "Groups", |reply, group| {
+    let page = page(&call.form, groups, |group| &group.name)?;
+    Ok(page.into_reply("Groups", |reply, group| {
         write::identity(reply, KIND, &group);
-    });
-    Ok(reply)
-}
-
-pub(super) async fn update(call: &QueryRequest) -> IamResult {
-    rename::update(call, KIND, "NewGroupName").await
+    }))
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {

@@ -51,14 +51,13 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
             }));
         }
     }
-    let mut reply = Reply::default();
-    page(&call.form, keys, |key| &key.id)?.write(&mut reply, "AccessKeyMetadata", |reply, key| {
+    let page = page(&call.form, keys, |key| &key.id)?;
+    Ok(page.into_reply("AccessKeyMetadata", |reply, key| {
         reply.text("UserName", key.user_name());
         reply.text("AccessKeyId", &key.id);
         reply.text("Status", status(&key));
         reply.time("CreateDate", key.created_ms);
-    });
-    Ok(reply)
+    }))
 }
 
 /// The id in the form, which must be on the user's list.

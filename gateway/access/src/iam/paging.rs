@@ -42,7 +42,22 @@ pub(super) fn page<T>(
     Ok(Page { items, marker })
 }
 
+/// The reply for a list of things that Ringfort does not have.
+pub(super) fn empty_page(name: &str) -> Reply {
+    let mut reply = Reply::default();
+    reply.list(name, [(); 0], |_, ()| {});
+    reply.text("IsTruncated", "false");
+    reply
+}
+
 impl<T> Page<T> {
+    /// A reply that holds only this page.
+    pub(super) fn into_reply(self, name: &str, write: impl Fn(&mut Reply, T)) -> Reply {
+        let mut reply = Reply::default();
+        self.write(&mut reply, name, write);
+        reply
+    }
+
     /// Writes the page.
     pub(super) fn write(self, reply: &mut Reply, name: &str, write: impl Fn(&mut Reply, T)) {
         let is_truncated = self.marker.is_some().to_string();

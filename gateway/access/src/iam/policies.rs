@@ -1,7 +1,7 @@
 //! Inline policies, managed policies and their attachments.
 
 use super::IamResult;
-use super::access::{arn, require, require_new, signer, subject, whose};
+use super::access::{arn, name_of, require, require_new, signer, subject, whose};
 use super::paging::page;
 use super::{tags, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
@@ -47,15 +47,8 @@ pub(super) async fn own_policy(
     Ok((policy, pinned))
 }
 
-fn link_to(policy: &ManagedPolicy) -> IdentityRef {
-    IdentityRef {
-        name: policy.name.clone(),
-        id: policy.id.clone(),
-    }
-}
-
 fn count(attached: &[IdentityRef], policy: &ManagedPolicy) -> usize {
-    let link = link_to(policy);
+    let link = policy.link();
     attached.iter().filter(|it| **it == link).count()
 }
 
@@ -118,13 +111,10 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     });
     // Page by ARN: one of AWS's policies may have the same name.
     let with_arns = policies.into_iter().map(|policy| (policy.arn(), policy));
-    let mut reply = Reply::default();
-    page(form, with_arns.collect(), |(arn, _)| arn)?.write(
-        &mut reply,
-        "Policies",
-        |reply, (_, policy)| write::policy(reply, &policy, count(&attached, &policy)),
-    );
-    Ok(reply)
+    let page = page(form, with_arns.collect(), |(arn, _)| arn)?;
+    Ok(page.into_reply("Policies", |reply, (_, policy)| {
+        write::policy(reply, &policy, count(&attached, &policy))
+    }))
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
@@ -149,7 +139,7 @@ const ENTITIES: [&str; 5] = [
 /// The users, groups and roles that a policy is attached to.
 pub(super) async fn list_entities(call: &QueryRequest) -> IamResult {
     let policy = policy(call).await?;
-    let (key, link) = (signer(call)?, link_to(&policy));
+    let (key, link) = (signer(call)?, policy.link());
     let filter = call.form.get("EntityFilter");
     if filter.is_some_and(|filter| !ENTITIES.contains(&filter)) {
         let why = format!("EntityFilter must be one of {}", ENTITIES.join(", "));
@@ -178,42 +168,18 @@ pub(super) async fn list_entities(call: &QueryRequest) -> IamResult {
     Ok(reply)
 }
 
-pub(super) async fn attach_to_user(call: &QueryRequest) -> IamResult {
-    attach(call, IdentityKind::User).await
-}
-
-pub(super) async fn attach_to_group(call: &QueryRequest) -> IamResult {
-    attach(call, IdentityKind::Group).await
-}
-
 pub(super) async fn attach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let (holder, catalog) = subject(call, kind).await?;
-    let link = link_to(&named(call).await?);
+    let link = named(call).await?.link();
     catalog.attach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
 }
 
-pub(super) async fn detach_from_user(call: &QueryRequest) -> IamResult {
-    detach(call, IdentityKind::User).await
-}
-
-pub(super) async fn detach_from_group(call: &QueryRequest) -> IamResult {
-    detach(call, IdentityKind::Group).await
-}
-
 pub(super) async fn detach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let (holder, catalog) = subject(call, kind).await?;
-    let link = link_to(&named(call).await?);
+    let link = named(call).await?.link();
     catalog.detach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
-}
-
-pub(super) async fn list_attached_to_user(call: &QueryRequest) -> IamResult {
-    list_attached(call, IdentityKind::User).await
-}
-
-pub(super) async fn list_attached_to_group(call: &QueryRequest) -> IamResult {
-    list_attached(call, IdentityKind::Group).await
 }
 
 pub(super) async fn list_attached(call: &QueryRequest, kind: IdentityKind) -> IamResult {
@@ -221,7 +187,7 @@ pub(super) async fn list_attached(call: &QueryRequest, kind: IdentityKind) -> Ia
     let of_aws = aws_policies();
     let mut attached = Vec::new();
     for link in &holder.attached {
-        match of_aws.iter().find(|policy| link_to(policy) == *link) {
+        match of_aws.iter().find(|policy| policy.link() == *link) {
             Some(policy) => attached.push((policy.arn(), link.name.clone())),
             None => {
                 let policy = catalog.policy_by(&holder.account, link);
@@ -230,23 +196,10 @@ pub(super) async fn list_attached(call: &QueryRequest, kind: IdentityKind) -> Ia
             }
         }
     }
-    let mut reply = Reply::default();
-    page(&call.form, attached, |(arn, _)| arn)?.write(
-        &mut reply,
-        "AttachedPolicies",
-        |reply, (arn, name)| {
-            reply.text("PolicyName", &name).text("PolicyArn", &arn);
-        },
-    );
-    Ok(reply)
-}
-
-pub(super) async fn put_of_user(call: &QueryRequest) -> IamResult {
-    put_inline(call, IdentityKind::User).await
-}
-
-pub(super) async fn put_of_group(call: &QueryRequest) -> IamResult {
-    put_inline(call, IdentityKind::Group).await
+    let page = page(&call.form, attached, |(arn, _)| arn)?;
+    Ok(page.into_reply("AttachedPolicies", |reply, (arn, name)| {
+        reply.text("PolicyName", &name).text("PolicyArn", &arn);
+    }))
 }
 
 pub(super) async fn put_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
@@ -258,19 +211,7 @@ pub(super) async fn put_inline(call: &QueryRequest, kind: IdentityKind) -> IamRe
     Ok(Reply::default())
 }
 
-pub(super) async fn get_of_user(call: &QueryRequest) -> IamResult {
-    get_inline(call, IdentityKind::User, "UserName").await
-}
-
-pub(super) async fn get_of_group(call: &QueryRequest) -> IamResult {
-    get_inline(call, IdentityKind::Group, "GroupName").await
-}
-
-pub(super) async fn get_inline(
-    call: &QueryRequest,
-    kind: IdentityKind,
-    element: &str,
-) -> IamResult {
+pub(super) async fn get_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let (holder, _) = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let mut inline = holder.inline.iter();
@@ -282,37 +223,17 @@ pub(super) async fn get_inline(
         QueryError::new(404, "NoSuchEntity", message)
     })?;
     let mut reply = Reply::default();
-    reply.text(element, &holder.name).text("PolicyName", name);
+    reply.text(name_of(kind), &holder.name);
+    reply.text("PolicyName", name);
     reply.text("PolicyDocument", &write::encoded(document));
     Ok(reply)
-}
-
-pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
-    list_inline(call, IdentityKind::User).await
-}
-
-pub(super) async fn list_of_group(call: &QueryRequest) -> IamResult {
-    list_inline(call, IdentityKind::Group).await
 }
 
 pub(super) async fn list_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let (holder, _) = subject(call, kind).await?;
     let names = holder.inline.into_iter().map(|(name, _)| name);
-    let mut reply = Reply::default();
-    page(&call.form, names.collect(), String::as_str)?.write(
-        &mut reply,
-        "PolicyNames",
-        |reply, name| reply.inside(&name),
-    );
-    Ok(reply)
-}
-
-pub(super) async fn delete_of_user(call: &QueryRequest) -> IamResult {
-    delete_inline(call, IdentityKind::User).await
-}
-
-pub(super) async fn delete_of_group(call: &QueryRequest) -> IamResult {
-    delete_inline(call, IdentityKind::Group).await
+    let page = page(&call.form, names.collect(), String::as_str)?;
+    Ok(page.into_reply("PolicyNames", |reply, name| reply.inside(&name)))
 }
 
 pub(super) async fn delete_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {

@@ -48,13 +48,10 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     // Pad the numbers, so that they sort correctly as strings.
     let versions = policy.versions.into_iter();
     let versions = versions.map(|version| (format!("{:010}", version.number), version));
-    let mut reply = Reply::default();
-    page(&call.form, versions.collect(), |(number, _)| number)?.write(
-        &mut reply,
-        "Versions",
-        |reply, (_, version)| write::version(reply, &version, version.number == default, false),
-    );
-    Ok(reply)
+    let page = page(&call.form, versions.collect(), |(number, _)| number)?;
+    Ok(page.into_reply("Versions", |reply, (_, version)| {
+        write::version(reply, &version, version.number == default, false)
+    }))
 }
 
 pub(super) async fn set_default(call: &QueryRequest) -> IamResult {

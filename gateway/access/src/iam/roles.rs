@@ -2,7 +2,7 @@
 
 use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject};
-use super::paging::page;
+use super::paging::{empty_page, page};
 use super::write;
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::{Identity, IdentityKind, RoleTerms};
@@ -57,13 +57,10 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
             roles.push((role, terms));
         }
     }
-    let mut reply = Reply::default();
-    page(&call.form, roles, |(role, _)| &role.name)?.write(
-        &mut reply,
-        "Roles",
-        |reply, (role, terms)| write_role(reply, &role, &terms),
-    );
-    Ok(reply)
+    let page = page(&call.form, roles, |(role, _)| &role.name)?;
+    Ok(page.into_reply("Roles", |reply, (role, terms)| {
+        write_role(reply, &role, &terms)
+    }))
 }
 
 pub(super) async fn update(call: &QueryRequest) -> IamResult {
@@ -103,10 +100,7 @@ pub(super) async fn delete(call: &QueryRequest) -> IamResult {
 /// Ringfort has no instances, so it has no instance profiles. Tools that delete a role list them first.
 pub(super) async fn no_instance_profiles(call: &QueryRequest) -> IamResult {
     subject(call, KIND).await?;
-    let mut reply = Reply::default();
-    reply.list("InstanceProfiles", [(); 0], |_, ()| {});
-    reply.text("IsTruncated", "false");
-    Ok(reply)
+    Ok(empty_page("InstanceProfiles"))
 }
 
 fn session_max(form: &QueryParameters) -> Result<Option<u32>, QueryError> {

@@ -25,21 +25,15 @@ pub(super) fn of_form(form: &QueryParameters) -> Result<Vec<(String, String)>, Q
 }
 
 fn write_page(call: &QueryRequest, tags: Vec<(String, String)>) -> IamResult {
-    let mut reply = Reply::default();
-    page(&call.form, tags, |(key, _)| key)?.write(&mut reply, "Tags", |reply, (key, value)| {
+    let page = page(&call.form, tags, |(key, _)| key)?;
+    Ok(page.into_reply("Tags", |reply, (key, value)| {
         reply.text("Key", &key).text("Value", &value);
-    });
-    Ok(reply)
+    }))
 }
 
-pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
-    let (user, _) = subject(call, IdentityKind::User).await?;
-    write_page(call, user.tags)
-}
-
-pub(super) async fn list_of_role(call: &QueryRequest) -> IamResult {
-    let (role, _) = subject(call, IdentityKind::Role).await?;
-    write_page(call, role.tags)
+pub(super) async fn list(call: &QueryRequest, kind: IdentityKind) -> IamResult {
+    let (holder, _) = subject(call, kind).await?;
+    write_page(call, holder.tags)
 }
 
 pub(super) async fn list_of_policy(call: &QueryRequest) -> IamResult {

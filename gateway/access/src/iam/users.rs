@@ -2,8 +2,8 @@
 
 use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject, user_or_self};
-use super::paging::page;
-use super::{own_keys, rename, write};
+use super::paging::{empty_page, page};
+use super::{own_keys, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{IdentityKind, QUOTAS};
 
@@ -50,15 +50,10 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
     let mut users = call.service.catalog().identities(&key.owner, KIND).await?;
     users.retain(|user| user.path.starts_with(prefix));
-    let mut reply = Reply::default();
-    page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
+    let page = page(&call.form, users, |user| &user.name)?;
+    Ok(page.into_reply("Users", |reply, user| {
         write::identity(reply, KIND, &user);
-    });
-    Ok(reply)
-}
-
-pub(super) async fn update(call: &QueryRequest) -> IamResult {
-    rename::update(call, KIND, "NewUserName").await
+    }))
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
@@ -71,19 +66,13 @@ pub(super) async fn delete(call: &QueryRequest) -> IamResult {
 /// An empty list of something that users cannot have here. Tools that delete a user ask for it first.
 pub(super) async fn none_of(call: &QueryRequest, name: &'static str) -> IamResult {
     user_or_self(call).await?;
-    let mut reply = Reply::default();
-    reply.list(name, [(); 0], |_, ()| {});
-    reply.text("IsTruncated", "false");
-    Ok(reply)
+    Ok(empty_page(name))
 }
 
 /// Ringfort has no virtual MFA devices. Terraform lists them before it deletes a user.
 pub(super) async fn no_virtual_mfa_devices(call: &QueryRequest) -> IamResult {
     require(call, "*", &[])?;
-    let mut reply = Reply::default();
-    reply.list("VirtualMFADevices", [(); 0], |_, ()| {});
-    reply.text("IsTruncated", "false");
-    Ok(reply)
+    Ok(empty_page("VirtualMFADevices"))
 }
 
 /// Nobody signs in with a password.
@@ -97,22 +86,11 @@ pub(super) async fn account_summary(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, "*", &[])?;
     let (catalog, account) = (call.service.catalog(), &key.owner);
+    let all = |kind| catalog.identities(account, kind);
     let counts = [
-        (
-            "Users",
-            catalog.identities(account, IdentityKind::User).await?.len(),
-        ),
-        (
-            "Groups",
-            catalog
-                .identities(account, IdentityKind::Group)
-                .await?
-                .len(),
-        ),
-        (
-            "Roles",
-            catalog.identities(account, IdentityKind::Role).await?.len(),
-        ),
+        ("Users", all(IdentityKind::User).await?.len()),
+        ("Groups", all(IdentityKind::Group).await?.len()),
+        ("Roles", all(IdentityKind::Role).await?.len()),
         ("Providers", call.service.oidc_providers.issuers().len()),
         ("MFADevices", 0),
         ("AccountMFAEnabled", 0),
