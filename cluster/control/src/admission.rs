@@ -109,14 +109,6 @@ pub struct Admission {
     pub held: OnceLock<Arc<Authority>>,
 }
 
-impl std::fmt::Debug for Admission {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Admission")
-            .field("node", &self.node)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Admission {
     /// Issues a token that every holder accepts. Its user takes over the disks of the node named `replaces`.
     ///

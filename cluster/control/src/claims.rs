@@ -51,12 +51,6 @@ struct WaitingClaims {
     answer: oneshot::Sender<Result<ClaimDisksReply, String>>,
 }
 
-impl std::fmt::Debug for Claims {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Claims").finish_non_exhaustive()
-    }
-}
-
 impl Claims {
     /// Decides claims at a node: by its control plane, and by what it and others have seen.
     #[must_use]

@@ -191,12 +191,6 @@ pub struct Conductor {
     pulse: Pulse,
 }
 
-impl std::fmt::Debug for Conductor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Conductor({})", self.node)
-    }
-}
-
 impl Conductor {
     /// The conductor of a node.
     #[must_use]

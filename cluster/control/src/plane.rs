@@ -109,12 +109,6 @@ struct Inner {
     push: Push,
 }
 
-impl std::fmt::Debug for ControlPlane {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ControlPlane").finish_non_exhaustive()
-    }
-}
-
 /// How an attempt ended.
 enum AttemptOutcome {
     /// The newest chosen layout, with the change in it.

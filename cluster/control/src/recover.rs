@@ -95,12 +95,6 @@ pub struct Recoverer {
     pub environment: Environment,
 }
 
-impl std::fmt::Debug for Recoverer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Recoverer").finish_non_exhaustive()
-    }
-}
-
 impl Recoverer {
     /// Carries out the recovery, if nothing stands in the way. Safe to repeat.
     ///

@@ -47,14 +47,6 @@ pub struct AcceptedRecovery {
     pub base: (Era, u64),
 }
 
-impl std::fmt::Debug for RecoveryStore {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RecoveryStore")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
-    }
-}
-
 impl RecoveryStore {
     /// Opens a node's memory; there is none before the first recovery. Blocks on the disk.
     ///

@@ -73,12 +73,6 @@ pub struct ControlService {
     threads: FileThreads,
 }
 
-impl std::fmt::Debug for ControlService {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ControlService").finish_non_exhaustive()
-    }
-}
-
 impl ControlService {
     /// A door; `authority` is the bootstrap node's.
     #[must_use]

@@ -48,17 +48,6 @@ impl RequestChecksums {
         })
     }
 
-    /// Reads only `Content-MD5`, for a request whose checksum headers do not describe its body.
-    ///
-    /// # Errors
-    /// `InvalidDigest`.
-    pub fn parse_content_md5(headers: &HeaderMap) -> Result<Self, S3Error> {
-        Ok(Self {
-            content_md5: content_md5(headers)?,
-            ..Self::default()
-        })
-    }
-
     /// The MD5 that `Content-MD5` names.
     #[must_use]
     pub const fn content_md5(&self) -> Option<[u8; 16]> {

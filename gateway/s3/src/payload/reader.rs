@@ -33,57 +33,7 @@ impl PayloadReader {
         headers: &HeaderMap,
         default_checksum: Option<ChecksumAlgorithm>,
     ) -> Result<Self, S3Error> {
-        Self::with_checksums(
-            verified,
-            headers,
-            RequestChecksums::parse(headers)?,
-            default_checksum,
-        )
-    }
-
-    /// A reader for the document of CompleteMultipartUpload, whose `x-amz-checksum-*` header describes the object and not the
-    /// document ([`crate::checksum_headers::object_checksum`] reads it).
-    ///
-    /// # Errors
-    /// What S3 answers to a body without a length, or with a malformed `Content-MD5`.
-    pub fn for_document_about_an_object(
-        verified: &VerifiedRequest,
-        headers: &HeaderMap,
-    ) -> Result<Self, S3Error> {
-        verified.refuse_streaming()?;
-        Self::with_checksums(
-            verified,
-            headers,
-            RequestChecksums::parse_content_md5(headers)?,
-            None,
-        )
-    }
-
-    /// A reader for `length` bytes without framing or expected digests, such as the source of a copy.
-    #[must_use]
-    pub fn plain(length: u64, checksum: ChecksumAlgorithm) -> Self {
-        let checksums = RequestChecksums::default();
-        Self {
-            length,
-            decoder: None,
-            verifier: BodyVerifier::new(BodyExpectation {
-                length,
-                sha256: None,
-                checksums: checksums.clone(),
-                default_checksum: Some(checksum),
-            }),
-            checksums,
-            file: None,
-            refusal: None,
-        }
-    }
-
-    fn with_checksums(
-        verified: &VerifiedRequest,
-        headers: &HeaderMap,
-        checksums: RequestChecksums,
-        default_checksum: Option<ChecksumAlgorithm>,
-    ) -> Result<Self, S3Error> {
+        let checksums = RequestChecksums::parse(headers)?;
         let file = match verified.payload() {
             PayloadMode::File(size) => Some(*size),
             _ => None,
@@ -126,6 +76,25 @@ impl PayloadReader {
             file,
             refusal: None,
         })
+    }
+
+    /// A reader for `length` bytes without framing or expected digests, such as the source of a copy.
+    #[must_use]
+    pub fn plain(length: u64, checksum: ChecksumAlgorithm) -> Self {
+        let checksums = RequestChecksums::default();
+        Self {
+            length,
+            decoder: None,
+            verifier: BodyVerifier::new(BodyExpectation {
+                length,
+                sha256: None,
+                checksums: checksums.clone(),
+                default_checksum: Some(checksum),
+            }),
+            checksums,
+            file: None,
+            refusal: None,
+        }
     }
 
     /// How many bytes of data the body holds or, for a form's file, the most that it may hold.
