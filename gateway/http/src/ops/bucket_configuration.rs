@@ -16,7 +16,7 @@ pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
 }
 
 /// Reports that an existing bucket or object has no such setting.
-pub(super) async fn get_configuration(
+pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
@@ -30,7 +30,7 @@ pub(super) async fn get_configuration(
 }
 
 /// Accepts a setting that is already in effect.
-pub(super) async fn put_configuration(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
@@ -50,7 +50,7 @@ pub(super) async fn put_configuration(
 }
 
 /// Removes a setting that does not exist. In S3 that succeeds, except for settings with ids.
-pub(super) async fn delete_configuration(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,

@@ -1,7 +1,7 @@
 //! GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>) and DeleteBucketLifecycle.
 
-use super::{RequestContext, put_header};
+use super::{RequestContext, bucket_error, put_header};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -16,12 +16,9 @@ use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
 
 /// Shows the rules as they were set.
-pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(lifecycle) = &bucket.lifecycle else {
-        let refused = S3Error::new(ErrorCode::NoSuchLifecycleConfiguration);
-        return Err(refused
-            .with_extra("BucketName", bucket.name.as_str())
-            .into());
+        return Err(bucket_error(ErrorCode::NoSuchLifecycleConfiguration, bucket).into());
     };
     let mut response = xml(write_lifecycle(lifecycle));
     put_smallest(lifecycle.smallest, response.headers_mut());
@@ -29,7 +26,7 @@ pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Response, Operatio
 }
 
 /// Replaces all rules. Once this returns, the old rules remove nothing.
-pub(super) async fn put_bucket_lifecycle(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
@@ -63,7 +60,7 @@ pub(super) async fn put_bucket_lifecycle(
 }
 
 /// Removes all rules. Succeeds even if there are none.
-pub(super) async fn delete_bucket_lifecycle(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {

@@ -1,8 +1,8 @@
 //! GetObjectLockConfiguration and PutObjectLockConfiguration
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
-use super::RequestContext;
 use super::audit::lock_text;
+use super::{RequestContext, bucket_error};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -13,16 +13,16 @@ use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
 use ringfort_types::form::ExtensionTag;
 
 /// Shows a bucket's object lock settings for new versions.
-pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Response, OperationError> {
-    let lock = bucket.lock.as_ref().ok_or_else(|| {
-        S3Error::new(ErrorCode::ObjectLockConfigurationNotFoundError)
-            .with_extra("BucketName", bucket.name.as_str())
-    })?;
+pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
+    let lock = bucket
+        .lock
+        .as_ref()
+        .ok_or_else(|| bucket_error(ErrorCode::ObjectLockConfigurationNotFoundError, bucket))?;
     Ok(xml(write_configuration(lock)))
 }
 
 /// Enables object lock permanently, or changes the bucket's default retention. Existing versions are unaffected.
-pub(super) async fn put_object_lock_configuration(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,

@@ -20,12 +20,12 @@ use std::collections::BTreeMap;
 const SKIP_VALIDATION: &str = "x-amz-skip-destination-validation";
 
 /// Shows the rules; without any, an empty document.
-pub(super) fn get_bucket_notification(bucket: &Bucket) -> Response {
+pub(super) fn get(bucket: &Bucket) -> Response {
     xml(write_notifications(&bucket.notifications))
 }
 
 /// Replaces the rules. Every change that is acknowledged after this has returned has its event.
-pub(super) async fn put_bucket_notification(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &[u8],

@@ -2,9 +2,9 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>) and DeleteBucketOwnershipControls;
 //! and how a new bucket is shared.
 
-use super::RequestContext;
 use super::access_control::refuse_public;
 use super::authorize::RequestedAccess;
+use super::{RequestContext, bucket_error};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -18,13 +18,13 @@ use ringfort_s3::xml::ownership::{read_ownership, write_ownership};
 use ringfort_types::form::ExtensionTag;
 
 /// Shows who owns the bucket's objects.
-pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
     let ownership = bucket.sharing.ownership.ok_or_else(|| missing(bucket))?;
     Ok(xml(write_ownership(ownership)))
 }
 
 /// Changes who owns new objects, and whether ACLs apply.
-pub(super) async fn put_bucket_ownership_controls(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
@@ -40,7 +40,7 @@ pub(super) async fn put_bucket_ownership_controls(
 }
 
 /// Removes the controls. As on S3, objects then belong to their writer, and ACLs apply. Succeeds even if there are none.
-pub(super) async fn delete_bucket_ownership_controls(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
@@ -56,8 +56,7 @@ pub(super) async fn delete_bucket_ownership_controls(
 }
 
 fn missing(bucket: &Bucket) -> S3Error {
-    S3Error::new(ErrorCode::OwnershipControlsNotFoundError)
-        .with_extra("BucketName", bucket.name.as_str())
+    bucket_error(ErrorCode::OwnershipControlsNotFoundError, bucket)
 }
 
 impl RequestContext {

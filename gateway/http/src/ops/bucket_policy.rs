@@ -1,7 +1,7 @@
 //! GetBucketPolicy, PutBucketPolicy
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketPolicy.html>), DeleteBucketPolicy and GetBucketPolicyStatus.
 
-use super::RequestContext;
+use super::{RequestContext, bucket_error};
 use crate::exchange::{Response, ResponseBody, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -14,12 +14,9 @@ use ringfort_s3::xml::write_bucket::policy_status;
 use ringfort_types::form::ExtensionTag;
 
 /// Shows the policy as it was set.
-pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(policy) = &bucket.policy else {
-        let refused = S3Error::new(ErrorCode::NoSuchBucketPolicy);
-        return Err(refused
-            .with_extra("BucketName", bucket.name.as_str())
-            .into());
+        return Err(bucket_error(ErrorCode::NoSuchBucketPolicy, bucket).into());
     };
     let mut response = Response::new(ResponseBody::Full(policy.text.clone().into()));
     let json = HeaderValue::from_static("application/json");
@@ -28,7 +25,7 @@ pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Response, OperationEr
 }
 
 /// Replaces the policy. Once this returns, it applies to every request.
-pub(super) async fn put_bucket_policy(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
@@ -66,7 +63,7 @@ pub(super) async fn put_bucket_policy(
 }
 
 /// Removes the policy. Succeeds even if there is none.
-pub(super) async fn delete_bucket_policy(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {

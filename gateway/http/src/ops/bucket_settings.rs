@@ -1,12 +1,11 @@
 //! Get, Put and Delete for every setting in the table of [`ringfort_s3::settings`].
 
-use super::RequestContext;
+use super::{RequestContext, bucket_error};
 use crate::config::GatewayConfig;
 use crate::exchange::{Response, empty, xml};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_s3::error::S3Error;
 use ringfort_s3::settings::{BucketSettings, Setting};
 use ringfort_s3::xml::encryption::{read_encryption_rule, summarize};
 use std::sync::Arc;
@@ -28,8 +27,7 @@ pub(super) fn get(
     setting: Setting,
 ) -> Result<Response, OperationError> {
     let settings = effective_settings(bucket, request.gateway.config());
-    let missing =
-        || S3Error::new(setting.spec().missing).with_extra("BucketName", bucket.name.as_str());
+    let missing = || bucket_error(setting.spec().missing, bucket);
     Ok(xml(settings.document(setting).ok_or_else(missing)?))
 }
 

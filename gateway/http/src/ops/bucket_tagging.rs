@@ -1,34 +1,31 @@
 //! GetBucketTagging, PutBucketTagging
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketTagging.html>) and DeleteBucketTagging.
 
-use super::RequestContext;
+use super::{RequestContext, bucket_error};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::ErrorCode;
 use ringfort_s3::tags::TaggedResource;
 use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
 use ringfort_types::labels::Tags;
 
 /// Shows the tags. Unlike for an object, having none is an error.
-pub(super) async fn get_bucket_tagging(
+pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     let tags = request.gateway.catalog().bucket_tags(bucket).await?;
     if tags.is_empty() {
-        let refused = S3Error::new(ErrorCode::NoSuchTagSet);
-        return Err(refused
-            .with_extra("BucketName", bucket.name.as_str())
-            .into());
+        return Err(bucket_error(ErrorCode::NoSuchTagSet, bucket).into());
     }
     Ok(xml(write_tagging(&tags)))
 }
 
 /// Replaces all tags.
-pub(super) async fn put_bucket_tagging(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
@@ -39,7 +36,7 @@ pub(super) async fn put_bucket_tagging(
 }
 
 /// Removes all tags. Succeeds even if there are none.
-pub(super) async fn delete_bucket_tagging(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {

@@ -17,7 +17,7 @@ use ringfort_s3::xml::write_bucket::versioning;
 use ringfort_types::form::ExtensionTag;
 
 /// Says whether objects have versions.
-pub(super) fn get_bucket_versioning(request: &RequestContext, bucket: &Bucket) -> Response {
+pub(super) fn get(request: &RequestContext, bucket: &Bucket) -> Response {
     let off = bucket.settings.switched_off;
     let mut response = xml(versioning(bucket.versioning.status(), off.mfa_delete));
     if bucket.is_closed() {
@@ -34,7 +34,7 @@ pub(super) fn get_bucket_versioning(request: &RequestContext, bucket: &Bucket) -
 }
 
 /// Enables or suspends versioning. Once this returns, it applies to every write through any gateway.
-pub(super) async fn put_bucket_versioning(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,

@@ -38,38 +38,30 @@ pub(super) fn dispatch<'a>(
         Operation::GetBucketLocation => {
             ready(Ok(bucket_configuration::get_bucket_location(bucket))).boxed()
         }
-        Operation::GetBucketVersioning => ready(Ok(bucket_versioning::get_bucket_versioning(
-            request, bucket,
-        )))
-        .boxed(),
-        Operation::PutBucketVersioning => {
-            bucket_versioning::put_bucket_versioning(request, bucket, document).boxed()
+        Operation::GetBucketVersioning => {
+            ready(Ok(bucket_versioning::get(request, bucket))).boxed()
         }
-        Operation::GetObjectLockConfiguration => {
-            ready(bucket_lock::get_object_lock_configuration(bucket)).boxed()
-        }
+        Operation::PutBucketVersioning => bucket_versioning::put(request, bucket, document).boxed(),
+        Operation::GetObjectLockConfiguration => ready(bucket_lock::get(bucket)).boxed(),
         Operation::PutObjectLockConfiguration => {
-            bucket_lock::put_object_lock_configuration(request, bucket, document).boxed()
+            bucket_lock::put(request, bucket, document).boxed()
         }
         Operation::GetBucketAcl => ready(Ok(access_control::get_bucket_acl(bucket))).boxed(),
-        Operation::GetBucketOwnershipControls => {
-            ready(bucket_ownership::get_bucket_ownership_controls(bucket)).boxed()
-        }
+        Operation::GetBucketOwnershipControls => ready(bucket_ownership::get(bucket)).boxed(),
         Operation::PutBucketOwnershipControls => {
-            bucket_ownership::put_bucket_ownership_controls(request, bucket, document).boxed()
+            bucket_ownership::put(request, bucket, document).boxed()
         }
         Operation::DeleteBucketOwnershipControls => {
-            bucket_ownership::delete_bucket_ownership_controls(request, bucket).boxed()
+            bucket_ownership::delete(request, bucket).boxed()
         }
         Operation::GetConfiguration(configuration) => {
-            bucket_configuration::get_configuration(request, bucket, configuration).boxed()
+            bucket_configuration::get(request, bucket, configuration).boxed()
         }
         Operation::PutConfiguration(configuration) => {
-            bucket_configuration::put_configuration(request, bucket, configuration, document)
-                .boxed()
+            bucket_configuration::put(request, bucket, configuration, document).boxed()
         }
         Operation::DeleteConfiguration(configuration) => {
-            bucket_configuration::delete_configuration(request, bucket, configuration).boxed()
+            bucket_configuration::delete(request, bucket, configuration).boxed()
         }
         Operation::PutBucketAcl => {
             access_control::put_bucket_acl(request, bucket, document).boxed()
@@ -77,31 +69,23 @@ pub(super) fn dispatch<'a>(
         Operation::PutObjectAcl => {
             access_control::put_object_acl(request, bucket, document).boxed()
         }
-        Operation::GetBucketTagging => bucket_tagging::get_bucket_tagging(request, bucket).boxed(),
-        Operation::PutBucketTagging => {
-            bucket_tagging::put_bucket_tagging(request, bucket, document).boxed()
-        }
-        Operation::DeleteBucketTagging => {
-            bucket_tagging::delete_bucket_tagging(request, bucket).boxed()
-        }
+        Operation::GetBucketTagging => bucket_tagging::get(request, bucket).boxed(),
+        Operation::PutBucketTagging => bucket_tagging::put(request, bucket, document).boxed(),
+        Operation::DeleteBucketTagging => bucket_tagging::delete(request, bucket).boxed(),
         Operation::ListTagsForResource => resource_tags::list_tags(request, bucket).boxed(),
         Operation::TagResource | Operation::UntagResource => {
             resource_tags::change_tags(request, bucket).boxed()
         }
-        Operation::GetBucketLifecycleConfiguration => {
-            ready(bucket_lifecycle::get_bucket_lifecycle(bucket)).boxed()
-        }
+        Operation::GetBucketLifecycleConfiguration => ready(bucket_lifecycle::get(bucket)).boxed(),
         Operation::PutBucketLifecycleConfiguration => {
-            bucket_lifecycle::put_bucket_lifecycle(request, bucket, document).boxed()
+            bucket_lifecycle::put(request, bucket, document).boxed()
         }
-        Operation::DeleteBucketLifecycle => {
-            bucket_lifecycle::delete_bucket_lifecycle(request, bucket).boxed()
-        }
+        Operation::DeleteBucketLifecycle => bucket_lifecycle::delete(request, bucket).boxed(),
         Operation::GetBucketNotificationConfiguration => {
-            ready(Ok(bucket_notification::get_bucket_notification(bucket))).boxed()
+            ready(Ok(bucket_notification::get(bucket))).boxed()
         }
         Operation::PutBucketNotificationConfiguration => {
-            bucket_notification::put_bucket_notification(request, bucket, document).boxed()
+            bucket_notification::put(request, bucket, document).boxed()
         }
         Operation::GetSetting(setting) => {
             ready(bucket_settings::get(request, bucket, setting)).boxed()
@@ -118,13 +102,9 @@ pub(super) fn dispatch<'a>(
         Operation::DeleteSetting(setting) => {
             bucket_settings::delete(request, bucket, setting).boxed()
         }
-        Operation::GetBucketPolicy => ready(bucket_policy::get_bucket_policy(bucket)).boxed(),
-        Operation::PutBucketPolicy => {
-            bucket_policy::put_bucket_policy(request, bucket, document).boxed()
-        }
-        Operation::DeleteBucketPolicy => {
-            bucket_policy::delete_bucket_policy(request, bucket).boxed()
-        }
+        Operation::GetBucketPolicy => ready(bucket_policy::get(bucket)).boxed(),
+        Operation::PutBucketPolicy => bucket_policy::put(request, bucket, document).boxed(),
+        Operation::DeleteBucketPolicy => bucket_policy::delete(request, bucket).boxed(),
         Operation::GetBucketPolicyStatus => {
             ready(Ok(bucket_policy::get_bucket_policy_status(bucket))).boxed()
         }
@@ -148,11 +128,9 @@ pub(super) fn dispatch<'a>(
             get_object_attributes::get_object_attributes(request, bucket).boxed()
         }
         Operation::GetObjectAcl => access_control::get_object_acl(request, bucket).boxed(),
-        Operation::GetObjectTagging => object_tagging::get_object_tagging(request, bucket).boxed(),
-        Operation::PutObjectTagging => object_tagging::put_object_tagging(request, bucket).boxed(),
-        Operation::DeleteObjectTagging => {
-            object_tagging::delete_object_tagging(request, bucket).boxed()
-        }
+        Operation::GetObjectTagging => object_tagging::get(request, bucket).boxed(),
+        Operation::PutObjectTagging => object_tagging::put(request, bucket).boxed(),
+        Operation::DeleteObjectTagging => object_tagging::delete(request, bucket).boxed(),
         Operation::GetObjectRetention => object_lock::get_object_retention(request, bucket).boxed(),
         Operation::PutObjectRetention => {
             object_lock::put_object_retention(request, bucket, document).boxed()

@@ -471,6 +471,11 @@ fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<()
     }
 }
 
+/// An error that names its bucket.
+fn bucket_error(code: ErrorCode, bucket: &Bucket) -> S3Error {
+    S3Error::new(code).with_extra("BucketName", bucket.name.as_str())
+}
+
 /// Sets a header whose value we generated ourselves.
 fn put_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {

@@ -14,7 +14,7 @@ use ringfort_types::labels::Tags;
 use ringfort_types::manifest::ObjectHead;
 
 /// Shows the tags of an object, even if it has none.
-pub(super) async fn get_object_tagging(
+pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
@@ -25,7 +25,7 @@ pub(super) async fn get_object_tagging(
 }
 
 /// Replaces all tags of an object.
-pub(super) async fn put_object_tagging(
+pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
@@ -35,7 +35,7 @@ pub(super) async fn put_object_tagging(
 }
 
 /// Removes all tags of an object. Succeeds even if there are none.
-pub(super) async fn delete_object_tagging(
+pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
