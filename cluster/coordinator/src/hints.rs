@@ -112,13 +112,7 @@ impl Hints {
         let Some(missed) = missed.get_mut(&disk) else {
             return Vec::new();
         };
-        let mut taken = Vec::new();
-        while taken.len() < BATCH
-            && let Some(entry) = missed.rows.pop_first()
-        {
-            taken.push(entry);
-        }
-        taken
+        take_batch(&mut missed.rows).collect()
     }
 
     fn take_chunks(&self, disk: DiskId) -> Vec<(ChunkRef, ChunkOwner, Replica)> {
@@ -126,13 +120,7 @@ impl Hints {
         let Some(missed) = missed.get_mut(&disk) else {
             return Vec::new();
         };
-        let mut taken = Vec::new();
-        while taken.len() < BATCH
-            && let Some((_, entry)) = missed.chunks.pop_first()
-        {
-            taken.push(entry);
-        }
-        taken
+        take_batch(&mut missed.chunks).map(|it| it.1).collect()
     }
 
     fn take_deletions(&self, disk: DiskId) -> Vec<(Replica, PartitionId, ChunkId)> {
@@ -140,13 +128,9 @@ impl Hints {
         let Some(missed) = missed.get_mut(&disk) else {
             return Vec::new();
         };
-        let mut taken = Vec::new();
-        while taken.len() < BATCH
-            && let Some((chunk, (replica, partition))) = missed.deletions.pop_first()
-        {
-            taken.push((replica, partition, chunk));
-        }
-        taken
+        take_batch(&mut missed.deletions)
+            .map(|(chunk, (replica, partition))| (replica, partition, chunk))
+            .collect()
     }
 
     fn end(&self, disk: DiskId) {
@@ -154,6 +138,10 @@ impl Hints {
             missed.is_being_delivered = false;
         }
     }
+}
+
+fn take_batch<K: Ord, V>(hints: &mut BTreeMap<K, V>) -> impl Iterator<Item = (K, V)> {
+    std::iter::from_fn(move || hints.pop_first()).take(BATCH)
 }
 
 /// Whether a disk no longer takes part: it or its node is out, or has left the layout.
