@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::evidence::nodes::name_of;
 use ringfort_admin_api::message::{
     DiskScrubState, GetScrub, NodeScrubState, PostScrub, ScrubPassState, ScrubStarted, ScrubState,
     StartedPass,
@@ -21,7 +20,8 @@ pub(crate) async fn show(
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&ScrubStatusRequest {}).await;
     let nodes = replies.into_iter().map(|(id, reply)| {
-        let name = name_of(&layout, id);
+        let node = layout.nodes.iter().find(|node| node.id == id);
+        let name = node.map_or_else(|| id.to_string(), |node| node.name.clone());
         match reply {
             Ok(reply) => NodeScrubState {
                 name,
