@@ -34,6 +34,7 @@ simulate --whole [FLAGS]
   --shrink N           shrink this many of the failing seeds (default: 3)
   --trace SEED         run one seed, and print what happens
   --features A,B       replace the features that seeds draw; `none` is the empty list
+  --having A,B         run only the seeds that draw these features, among others
   --only-faults A,B    keep only these of the faults that seeds draw
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme
@@ -64,7 +65,15 @@ struct Arguments {
     workers: u64,
     failures_max: u64,
     shrunk_max: u64,
+    having: BTreeSet<Feature>,
     bias: Bias,
+}
+
+impl Arguments {
+    fn selects(&self, seed: u64) -> bool {
+        let settings = Settings::of(seed, &self.bias);
+        self.having.is_subset(&settings.features)
+    }
 }
 
 /// Totals over all seeds.
@@ -133,6 +142,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
         workers: cores as u64,
         failures_max: u64::MAX,
         shrunk_max: 3,
+        having: BTreeSet::new(),
         bias: Bias::default(),
     };
     let (mut bias, mut runs_mutations) = (Bias::default(), false);
@@ -153,6 +163,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
             "--stop-after" => many.failures_max = number(value()?)?.max(1),
             "--shrink" => many.shrunk_max = number(value()?)?,
             "--features" => bias.features = Some(parse_list(value()?, Feature::parse)?),
+            "--having" => many.having = parse_list(value()?, Feature::parse)?,
             "--only-faults" => bias.only_faults = Some(parse_list(value()?, Fault::parse)?),
             "--operations" => {
                 bias.operations = Some(u32::try_from(number(value()?)?).unwrap_or(u32::MAX))
@@ -197,6 +208,9 @@ fn parse(words: &[String]) -> Result<Wish, String> {
     many.seeds = seeds.unwrap_or(many.seeds);
     many.first = first.unwrap_or(many.first);
     many.bias = bias;
+    if !(0..10_000).any(|seed| many.selects(seed)) {
+        return Err("with these flags, no seed draws the features of --having".to_owned());
+    }
     Ok(match runs_mutations {
         true => Wish::Mutations(many),
         false => Wish::Many(many),
@@ -225,11 +239,13 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     let binary = std::env::current_exe().expect("a process knows its program");
     let (began, bias) = (Instant::now(), &arguments.bias);
     // First those that once found something; not where one seed is looked at.
-    let kept = match arguments.seeds > 1 && *bias == Bias::default() {
+    let kept = match arguments.seeds > 1 && arguments.having.is_empty() && *bias == Bias::default()
+    {
         true => kept(),
         false => Vec::new(),
     };
-    let fresh = arguments.first..arguments.first.saturating_add(arguments.seeds);
+    let selected = (arguments.first..u64::MAX).filter(|seed| arguments.selects(*seed));
+    let fresh = selected.take(usize::try_from(arguments.seeds).unwrap_or(usize::MAX));
     eprintln!("seeds from {}", arguments.first);
     let seeds = Mutex::new(kept.iter().copied().chain(fresh).enumerate());
     let all = Mutex::new(Sums::default());
@@ -284,6 +300,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     print_totals(arguments, &all);
     let is_long = arguments.duration >= Some(CHECKS_ALL_WITHIN);
     let must_check_all = is_long
+        && arguments.having.is_empty()
         && *bias
             == Bias {
                 without: bias.without.clone(),
