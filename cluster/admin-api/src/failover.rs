@@ -207,7 +207,7 @@ pub struct UnsentRequest {
     /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub erased: bool,
-    /// Whether the caller has saved the kept copies. Otherwise, those that the leader may have lost are not discarded.
+    /// Whether the caller has saved the kept copies. Discarding them needs that, because the leader may have lost some.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_saved: bool,
 }

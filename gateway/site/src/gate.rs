@@ -63,7 +63,7 @@ impl Gate for Sites {
         async move { self.raise_revision().await.map_err(|it| it.to_string()) }.boxed()
     }
 
-    fn check_peer(&self) -> BoxFuture<'_, Result<bool, String>> {
+    fn check_peer(&self) -> BoxFuture<'_, Result<(), String>> {
         let checked = async move {
             let pair = self.pair().await?;
             let (_, other) = self.greet(&pair, &self.peer(&pair)?).await?;
@@ -71,7 +71,7 @@ impl Gate for Sites {
             if other.is_rolled_back {
                 return Err(SiteError::invalid(why));
             }
-            Ok::<_, SiteError>(other.is_leading)
+            Ok::<_, SiteError>(())
         };
         async move { checked.await.map_err(|it| it.to_string()) }.boxed()
     }

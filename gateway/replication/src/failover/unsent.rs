@@ -35,8 +35,7 @@ use tokio::time::Instant;
 
 const PIECE_BYTES: u64 = 4 << 20;
 const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
-const MAY_BE_LOST: &str =
-    "The leader may have lost this version in a rollback. Add `--fetch FOLDER` to save it first.";
+const MAY_BE_LOST: &str = "these may be the last copies of writes that the leader lost in an earlier rollback: add `--fetch FOLDER` to save them first";
 const COVERS_KEPT: &str =
     "An older change to this key cannot be discarded, and would become current without this one.";
 
@@ -50,6 +49,9 @@ impl Replicator {
     ) -> Result<UnsentPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         let link = self.link_to_primary(&bucket).await?;
+        if request.erased && request.discard && !request.is_saved {
+            return Err(ReplicationError::invalid(MAY_BE_LOST));
+        }
         let page = link.unsent(request).await?;
         if request.discard {
             self.update_role_record(&bucket, |it| it.scan = None)
@@ -180,8 +182,9 @@ impl Link {
     #[boxed]
     async fn unsent(&self, request: &UnsentRequest) -> Result<UnsentPage, ReplicationError> {
         let (paired, mut changes) = (self.pair(request.after.as_deref()).await?, Vec::new());
-        let is_intact = request.erased && self.check_intact().await?;
-        let needs_proof = request.erased && !request.is_saved;
+        if request.erased {
+            self.check_intact().await?;
+        }
         for (history, listed) in &paired.keys {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
@@ -197,10 +200,7 @@ impl Link {
             for (version, kind) in selected {
                 let mut error = None;
                 if request.discard && kind != UnsentKind::Labels {
-                    let may_go =
-                        !needs_proof || (is_intact && task.is_surely_erased(version).await?);
                     error = match keeps_older {
-                        _ if !may_go => Some(MAY_BE_LOST.to_owned()),
                         true => Some(COVERS_KEPT.to_owned()),
                         false => task.discard(version).await?,
                     };

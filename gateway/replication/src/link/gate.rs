@@ -23,8 +23,8 @@ pub trait Gate: Send + Sync {
     /// Returns once that site would notice a rollback of this one to any time before the call.
     fn announce(&self) -> BoxFuture<'_, Result<(), String>>;
 
-    /// Fails if that site was rolled back. Returns whether it leads: only then does it announce what it sends.
-    fn check_peer(&self) -> BoxFuture<'_, Result<bool, String>>;
+    /// Fails if that site was rolled back.
+    fn check_peer(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// A bucket's copy at the paired site. Its key reaches every bucket there, so no rule may name another.

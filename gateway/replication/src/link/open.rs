@@ -290,15 +290,14 @@ impl Link {
         Ok(())
     }
 
-    /// Call it after listing the paired site. Fails if that was rolled back, and returns whether any rollback would show.
-    pub(crate) async fn check_intact(&self) -> Result<bool, ReplicationError> {
+    /// Call it after listing the paired site. Fails if that was rolled back during this pairing.
+    pub(crate) async fn check_intact(&self) -> Result<(), ReplicationError> {
         let why = "only a bucket that follows the paired site has kept copies";
         let gate = self
             .gate
             .as_ref()
             .ok_or_else(|| ReplicationError::invalid(why))?;
-        let leads = gate.check_peer().await.map_err(ReplicationError::Invalid)?;
-        Ok(leads && self.can(Capability::Mirror))
+        gate.check_peer().await.map_err(ReplicationError::Invalid)
     }
 
     /// Call it after reading a version, and before the request that makes it visible at the destination.

@@ -82,16 +82,6 @@ impl KeyTask<'_> {
         Ok(kept)
     }
 
-    /// Whether an intact leader cannot have lost a version: it has announced it, or has taken over in a planned switch since.
-    pub(crate) async fn is_surely_erased(
-        &self,
-        version: &HistoryEntry,
-    ) -> Result<bool, ReplicationError> {
-        let origin = self.version_state(version.position).await?.origin();
-        let sender = origin.and_then(|it| it.sites.last().copied());
-        Ok(sender == self.link.site_there() || self.link.bucket.handed_over_ms.is_some())
-    }
-
     /// A marker does not record its arrival, but the leader remembers that a client has taken it back.
     async fn has_exchanged_marker(&self, marker: &HistoryEntry) -> Result<bool, ReplicationError> {
         if marker.has_original_id || marker.id == VersionId::Null {

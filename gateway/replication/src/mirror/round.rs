@@ -109,7 +109,7 @@ fn verdict(bucket: &str, differing: Option<Differing>) -> Option<Delay> {
         let why = match cause {
             Mismatch::Own => return None,
             Mismatch::KeptCopy => format!(
-                "the follower would show versions that were erased or lost here, of keys such as {keys:?}. There, `ringfort replication unsent {bucket} --erased` lists all such copies, `--fetch FOLDER` saves them, and `--discard` deletes them for good. If a lock holds one, or the follower runs 0.4.0, write or delete its key again here"
+                "the follower would show versions that were erased or lost here, of keys such as {keys:?}. There, `ringfort replication unsent {bucket} --erased` lists all such copies, and `--fetch FOLDER --discard` saves and deletes them. If one is locked or cannot be saved, or the follower runs 0.4.0, write or delete its key again here"
             ),
             Mismatch::Missing => format!(
                 "the follower lacks the current versions of keys such as {keys:?}. Send them with `ringfort replication repair {bucket}`, or write or delete those keys again here"

@@ -85,7 +85,7 @@ async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
                 after,
                 discard: erased,
                 erased,
-                is_saved: false,
+                is_saved: erased,
             },
         );
         let page = follower
@@ -490,22 +490,6 @@ async fn lose_a_write((leader, follower): (&Site, &Site), lost: &Site, seconds: 
     pass_seconds(10).await;
 }
 
-/// Discards the kept copies, and returns why some stay.
-async fn discard_erased(follower: &Site, is_saved: bool) -> String {
-    let request = UnsentRequest {
-        after: None,
-        discard: true,
-        erased: true,
-        is_saved,
-    };
-    let page = follower.replicator().unsent_page("bucket", &request).await;
-    page.unwrap()
-        .changes
-        .into_iter()
-        .filter_map(|it| it.error)
-        .collect()
-}
-
 #[test]
 fn a_short_rollback_of_the_leader_is_noticed() {
     on_sites(false, async |here, there| {
@@ -562,9 +546,15 @@ fn what_a_promoted_site_may_have_lost_is_discarded_only_once_it_is_saved() {
         here.wire.mend();
         there.wire.mend();
         pass_seconds(12).await;
-        assert!(discard_erased(&here, false).await.contains("--fetch"));
+        let request = UnsentRequest {
+            discard: true,
+            erased: true,
+            ..UnsentRequest::default()
+        };
+        let refusal = here.replicator().unsent_page("bucket", &request).await;
+        assert!(refusal.is_err_and(|it| it.to_string().contains("--fetch")));
         assert_eq!(here.read("key").await, "new");
-        assert_eq!(discard_erased(&here, true).await, "");
+        assert_eq!(unsent(&here, true).await.unwrap(), ["key"]);
         assert_eq!(here.read("key").await, "old");
     });
 }
