@@ -84,7 +84,9 @@ class Load:
 
     def measure(self, case: str, is_going_on: Callable[[], bool] = lambda: True, fault: Callable[[], None] | None = None) -> None:
         """Prints the rows of a case. `fault` strikes a second into it."""
-        watch = contextlib.nullcontext([]) if self.server.is_peer or self.asked.no_trace else stalls.explained(self.server.cluster)
+        watch: contextlib.AbstractContextManager[list[str]] = contextlib.nullcontext([])
+        if not (self.server.is_peer or self.asked.no_trace):
+            watch = stalls.explained(self.server.cluster)
         with watch as lines, self.steady(self.asked.seconds) as processes:
             time.sleep(WARMUP_SECONDS)
             before = written_mib()
