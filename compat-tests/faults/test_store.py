@@ -81,7 +81,8 @@ def test_indexes_move_to_another_folder_and_losing_it_loses_no_object(tmp_path: 
     try:
         fill(plain.start())
         plain.stop()
-        assert "is not a folder" in store.refuses_to_start()[1]
+        code, log = store.refuses_to_start()
+        assert code == 1 and "is not a folder" in log
         ssd.mkdir()
         store.start()
         wait_until(have_moved, "both indexes in their folder", 60)

@@ -116,7 +116,8 @@ impl StorageSettings {
     /// Validates the settings before anything is opened.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         if let Some(folder) = self.index_dir.as_ref().filter(|it| !it.is_dir()) {
-            return Err(Failure::usage(format!(
+            // Its mount may be late, and systemd does not retry after a usage error.
+            return Err(Failure::failed(format!(
                 "--index-dir {} is not a folder: mount its file system, or create it",
                 folder.display()
             )));
