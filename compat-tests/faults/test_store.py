@@ -78,6 +78,10 @@ def test_indexes_move_to_another_folder_and_losing_it_loses_no_object(tmp_path: 
     def have_moved() -> bool:
         return [ssd in index.parents for index in tmp_path.rglob("index.redb")] == [True, True]
 
+    def doctor_blames_the_ssd() -> bool:
+        findings = store.ringfort("doctor", codes=(0, 1))["findings"]
+        return ["--index-dir" in it["remedy"] for it in findings if it["code"] == "disk-closed"] == [True, True]
+
     try:
         fill(plain.start())
         plain.stop()
@@ -86,6 +90,10 @@ def test_indexes_move_to_another_folder_and_losing_it_loses_no_object(tmp_path: 
         ssd.mkdir()
         store.start()
         wait_until(have_moved, "both indexes in their folder", 60)
+        away = ssd.rename(tmp_path / "away")
+        wait_until(doctor_blames_the_ssd, "the advice to keep both disks", 60)
+        away.rename(ssd)
+        wait_until(store.is_whole, "both disks", 60)
         store.stop()
         assert "give --index-dir at every start" in plain.refuses_to_start()[1]
         shutil.rmtree(ssd)

@@ -8,12 +8,23 @@ use super::types::EngineError;
 use crate::disk::os::PROBE_FILE;
 use crate::disk::{is_transient, sync_failed};
 use std::io::{self, IoSlice};
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Engine {
     /// Why the disk does not respond: it hangs, or its files cannot be reached.
     #[must_use]
     pub fn unavailable(&self) -> Option<String> {
         self.inner.store.watchdog.condition().reason()
+    }
+
+    /// Whether the index is on another device, and is missing, damaged or unwritable there.
+    #[must_use]
+    pub fn is_moved_index_failing(&self) -> bool {
+        let store = &self.inner.store;
+        let is_failing = store.counters.is_index_away.load(Relaxed)
+            || self.inner.checkpointer.failed.load(Relaxed) > 0
+            || store.index_doubt.lock().is_some();
+        is_failing && store.index.place().is_moved
     }
 
     /// Awaits `work`, but drops it when the disk is unavailable, and returns the reason instead.
@@ -70,12 +81,17 @@ impl Engine {
             let is_of_process =
                 |error: &io::Error| is_transient(error) && error.raw_os_error().is_some();
             let (mut error, index) = (store.disk.open(ANCHOR_NAME).err(), store.index.place());
-            if index.is_moved {
-                error = error.or_else(|| index.folder.open(INDEX_NAME).err());
+            let probes_index = index.is_moved && error.is_none();
+            if probes_index {
+                error = index.folder.open(INDEX_NAME).err();
             }
             let is_there = error.is_none();
             let error = error.filter(|error| !is_of_process(error));
-            store.watchdog.set_missing(error.map(|it| it.to_string()));
+            let is_away = probes_index && error.is_some();
+            store.counters.is_index_away.store(is_away, Relaxed);
+            let what = if is_away { "its index" } else { "the disk" };
+            let why = error.map(|it| format!("{what} is missing or unreadable: {it}"));
+            store.watchdog.set_missing(why);
             if writes && is_there {
                 store.write_probe()?;
             }

@@ -78,7 +78,7 @@ pub struct Checkpointer {
     bytes_since: AtomicU64,
     does_replay_seek: AtomicBool,
     /// Consecutive checkpoints that failed for a reason other than a full disk.
-    failed: AtomicU32,
+    pub(crate) failed: AtomicU32,
     /// The log position that the index file covers.
     reached: Mutex<Position>,
 }

@@ -164,7 +164,7 @@ impl Engine {
             Err(EngineError::Full) => Err(EngineError::Io {
                 what: "open it".to_owned(),
                 message:
-                    "the disk is full; nothing is lost: free some space and start the node again"
+                    "the disk is full, or its --index-dir if it has one; nothing is lost: free some space and start the node again"
                         .to_owned(),
             }),
             opened => Self::start(opened?),

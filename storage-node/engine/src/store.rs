@@ -95,6 +95,8 @@ pub(crate) struct Counters {
     pub(crate) is_reclaiming: AtomicBool,
     /// Whether a walk has shown that no record is in a segment that is gone.
     pub(crate) has_all_segments: AtomicBool,
+    /// Whether the last probe reached the disk, but not its moved index.
+    pub(crate) is_index_away: AtomicBool,
     pub commits: AtomicU64,
     pub records: AtomicU64,
     pub(crate) bytes_appended: AtomicU64,

@@ -146,7 +146,7 @@ fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState)
     Some(match disk.fault.filter(|_| disk.standing != "out")? {
         DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,
         DiskFault::IndexAway => format!(
-            "Keep the disk: its objects are intact. Make the --index-dir of {node} usable again."
+            "Keep the disk: its objects are intact. Make the --index-dir of {node} usable again, then restart {node}."
         ),
         DiskFault::Opening => {
             format!("Wait, and do not restart {node}: its log shows the progress.")

@@ -56,7 +56,7 @@ impl DiskCondition {
             Self::Responsive => None,
             Self::WritesHang => Some("the disk hangs: a write does not return".to_owned()),
             Self::ReadsHang => Some("the disk hangs: a read does not return".to_owned()),
-            Self::Missing(why) => Some(format!("the disk is missing or unreadable: {why}")),
+            Self::Missing(why) => Some(why.clone()),
         }
     }
 }

@@ -235,6 +235,7 @@ fn a_failed_device_closes_the_disk_but_ends_no_identity() {
     ssd.fail_syncs("");
     now(engine.checkpoint()).unwrap_err();
     assert!(!engine.takes_writes() && !engine.stats().is_lost);
+    assert!(engine.is_moved_index_failing());
     drop(engine);
     assert!(reopens(&disk, with_folder(&SimulatedDisk::new(1)), 20));
 }
@@ -252,6 +253,15 @@ fn a_full_device_is_named() {
         refusal.to_string().contains("--index-dir is full"),
         "{refusal}"
     );
+    assert!(engine.is_moved_index_failing());
     ssd.set_capacity(None);
     now(engine.checkpoint()).unwrap();
+    assert!(!engine.is_moved_index_failing());
+}
+
+#[test]
+fn a_damaged_index_on_its_own_disk_blames_no_other_device() {
+    let (engine, ..) = unmoved(1);
+    engine.doubt_index("a test");
+    assert!(!engine.takes_writes() && !engine.is_moved_index_failing());
 }

@@ -196,6 +196,11 @@ impl DiskReplica {
         let (engine, standing) = (&self.inner.engine, self.inner.start.standing());
         match (standing, engine.stats().writes_closed, engine.unavailable()) {
             (StartStanding::Refused(fault, why), ..) => Some((fault, why)),
+            (_, Some(why), _) | (_, None, Some(why))
+                if engine.is_moved_index_failing() && !self.is_lost() =>
+            {
+                Some((DiskFault::IndexAway, why))
+            }
             (_, Some(why), _) => Some((DiskFault::Failed, why)),
             (.., Some(why)) => Some((DiskFault::Unresponsive, why)),
             _ if self.start().mark.lock().is_pending => {
