@@ -220,6 +220,26 @@ def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:
         assert read_all(second.s3(), BUCKET, ["key"]) == ["good"]
 
 
+def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp_path: Path) -> None:
+    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
+        s3, secret = first.s3(), {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+        s3.create_bucket(Bucket=BUCKET)
+        pair(first, second)
+        version = {"Bucket": BUCKET, "Key": "key"}
+        version["VersionId"] = s3.put_object(**version, **secret, Body=b"sealed")["VersionId"]
+        settle(first)
+        s3.delete_object(**version)
+        discard = ("replication", "unsent", BUCKET, "--erased", "--fetch", tmp_path / "saved", "--discard")
+        refused = second.run(*discard)
+        (name,) = re.findall(r"SSE-C.* to (\S+), and repeat", refused.stdout)
+        Path(name).write_bytes(b"sea")
+        assert refused.returncode == second.run(*discard).returncode == 1
+        Path(name).write_bytes(second.s3().get_object(**version, **secret)["Body"].read())
+        (copy,) = second.ringfort(*discard)["changes"]
+        assert (tmp_path / "saved" / copy["file"]).read_bytes() == b"sealed"
+        assert "Versions" not in second.s3().list_object_versions(Bucket=BUCKET)
+
+
 def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:
     return in_parallel(lambda key: s3.get_object(Bucket=bucket, Key=key)["Body"].read().decode(), keys)
 

@@ -207,9 +207,10 @@ pub struct UnsentRequest {
     /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub erased: bool,
-    /// Whether the caller has saved the kept copies. Discarding them needs that, because the leader may have lost some.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_saved: bool,
+    /// The receipts of the keys that the caller has saved. No other key is discarded. Discarding kept copies needs this, because the
+    /// leader may have lost some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved: Option<Vec<String>>,
 }
 
 /// What the primary never got.
@@ -237,6 +238,9 @@ pub struct UnsentChange {
     pub modified_ms: u64,
     /// The bytes that were not sent.
     pub size: u64,
+    /// Identifies all listed changes of its key. 0.4.0 gives none.
+    #[serde(default)]
+    pub receipt: String,
     /// Why it could not be discarded.
     pub error: Option<String>,
 }

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::failover::{
     BucketRoleKind, PostUnsentKept, PostUnsentPage, PostUnsentRead, UnsentChange, UnsentKind,
     UnsentRead, UnsentRequest,
@@ -23,6 +23,9 @@ use std::process::ExitCode;
 
 /// How much of a key appears in the name of its file.
 const NAME_CHARS_MAX: usize = 80;
+/// More than a page has keys, and few enough for one request.
+const RECEIPTS_MAX: usize = 4_000;
+const NO_RECEIPTS: &str = "the changes are saved, but this server cannot limit a discard to them: upgrade it, or run --discard without --fetch";
 
 #[derive(Args)]
 pub(crate) struct UnsentArgs {
@@ -69,13 +72,16 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     let is_clean = |entries: &[Entry]| entries.iter().all(|it| it.change.error.is_none());
     let (mut entries, mut roles) = (Vec::new(), Vec::new());
     for bucket in buckets {
-        let mut found = list(&args, &bucket, false).await?;
+        let mut found = list(&args, &bucket, None).await?;
         if let Some(mut folder) = args.fetch.clone() {
             folder.extend(named.is_none().then_some(&bucket));
             fetch_all(&client, &bucket, &mut found, &folder).await?;
         }
-        if args.discard && is_clean(&found) {
-            let discarded = list(&args, &bucket, true).await?;
+        if args.discard && !found.is_empty() && is_clean(&found) {
+            if args.fetch.is_some() && found.iter().any(|it| it.change.receipt.is_empty()) {
+                return Err(Failure::failed(NO_RECEIPTS));
+            }
+            let discarded = list(&args, &bucket, Some(&found)).await?;
             if args.fetch.is_none() || !is_clean(&discarded) {
                 found = discarded;
             }
@@ -102,18 +108,22 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     Ok(success_if(is_handled && is_clean(&entries)))
 }
 
-async fn list(args: &UnsentArgs, name: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
-    let (mut entries, mut after) = (Vec::new(), None);
+/// Given an `earlier` listing, it discards. With `--fetch`, the server spares every key that has changed since.
+async fn list(args: &UnsentArgs, name: &str, earlier: Option<&[Entry]>) -> Result<Vec<Entry>, Failure> {
+    let (mut entries, mut after) = (Vec::new(), None::<String>);
     loop {
-        let (bucket, body) = (
-            name.to_owned(),
-            UnsentRequest {
-                after,
-                discard,
-                erased: args.erased,
-                is_saved: args.erased && args.fetch.is_some(),
-            },
-        );
+        let saved = earlier.filter(|_| args.fetch.is_some()).map(|all| {
+            let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());
+            let keys = all[start..].chunk_by(|one, next| one.change.key == next.change.key);
+            Vec::from_iter(keys.take(RECEIPTS_MAX).map(|it| it[0].change.receipt.clone()))
+        });
+        let body = UnsentRequest {
+            after,
+            discard: earlier.is_some(),
+            erased: args.erased,
+            saved,
+        };
+        let bucket = name.to_owned();
         let page = args
             .admin
             .call_strict(PostUnsentPage { bucket, body })
@@ -142,6 +152,8 @@ async fn fetch_all(
     entries: &mut [Entry],
     folder: &Path,
 ) -> Result<(), Failure> {
+    let is_new = |it: &&Path| !Path::new(".").join(it).exists();
+    let new_folders = folder.ancestors().take_while(is_new).count();
     let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
     created.map_err(|error| cannot_write(folder, &error))?;
     for entry in entries
@@ -162,7 +174,8 @@ async fn fetch_all(
     let saved = File::create(&path).and_then(|mut file| {
         writeln!(file, "{index:#}")?;
         file.sync_all()?;
-        File::open(folder)?.sync_all()
+        let mut changed = folder.ancestors().take(new_folders + 1);
+        changed.try_for_each(|it| File::open(Path::new(".").join(it))?.sync_all())
     });
     saved.map_err(|error| cannot_write(&path, &error))
 }
@@ -178,7 +191,8 @@ async fn fetch(
     change: &UnsentChange,
     path: &Path,
 ) -> Result<Option<String>, Failure> {
-    let (partial, mut offset) = (path.with_file_name(".partial"), 0);
+    let partial = format!(".partial-{}", std::process::id());
+    let (partial, mut offset) = (path.with_file_name(partial), 0);
     let failed = |error| cannot_write(path, &error);
     let mut file = File::create(&partial).map_err(failed)?;
     while offset < change.size {
@@ -193,6 +207,17 @@ async fn fetch(
                 .decode(piece.base64)
                 .ok()
                 .filter(|it| !it.is_empty()),
+            Err(error @ AdminError::Refused { status: 400, .. }) => {
+                std::fs::remove_file(&partial).map_err(failed)?;
+                if path.metadata().is_ok_and(|it| it.is_file() && it.len() == change.size) {
+                    let synced = File::open(path).and_then(|it| it.sync_all());
+                    return synced.map(|()| None).map_err(failed);
+                }
+                return Ok(Some(format!(
+                    "{error}. If it needs a customer's key (SSE-C), download this version with an S3 client to {}, and repeat the command",
+                    path.display()
+                )));
+            }
             Err(error) => return Ok(Some(error.to_string())),
         };
         let Some(piece) = piece else {
@@ -208,7 +233,12 @@ async fn fetch(
 
 /// Keys are no safe paths. So a name is a hash of the key and the version, and the harmless characters at the key's end.
 fn file_name(change: &UnsentChange) -> String {
-    let hash = blake3::hash(format!("{}\n{}", change.version_id, change.key).as_bytes());
+    // A later null version must not replace the file of a discarded one.
+    let id = match change.version_id.as_str() {
+        "null" => change.modified_ms.to_string(),
+        id => id.to_owned(),
+    };
+    let hash = blake3::hash(format!("{id}\n{}", change.key).as_bytes());
     let last = change.key.rsplit('/').next().unwrap_or_default();
     let is_harmless = |it: &char| it.is_ascii_alphanumeric() || ".-_".contains(*it);
     let last: String = last.chars().filter(is_harmless).collect();

@@ -27,6 +27,7 @@ use ringfort_objects::{KeyUse, System};
 use ringfort_remote::ListedVersion;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::names::VersionId;
+use ringfort_types::extensions::encode;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::collections::HashSet;
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 const PIECE_BYTES: u64 = 4 << 20;
 const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
 const MAY_BE_LOST: &str = "these may be the last copies of writes that the leader lost in an earlier rollback: add `--fetch FOLDER` to save them first";
+const NOT_SAVED: &str = "This key has changed since it was saved: repeat the command.";
 const COVERS_KEPT: &str =
     "An older change to this key cannot be discarded, and would become current without this one.";
 
@@ -49,7 +51,7 @@ impl Replicator {
     ) -> Result<UnsentPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         let link = self.link_to_primary(&bucket).await?;
-        if request.erased && request.discard && !request.is_saved {
+        if request.erased && request.discard && request.saved.is_none() {
             return Err(ReplicationError::invalid(MAY_BE_LOST));
         }
         let page = link.unsent(request).await?;
@@ -197,10 +199,14 @@ impl Link {
             // A kept copy below a version that the leader has cannot become current.
             let mut positions = history.versions.iter().map(|it| it.position);
             let shared = positions.rfind(|it| request.erased && !absent.contains(it));
+            let named = Vec::from_iter(selected.iter().map(|it| (it.0.position, it.1)));
+            let receipt = blake3::hash(&encode(&(&history.key, named))).to_hex()[..32].to_owned();
+            let is_unsaved = request.saved.iter().any(|it| !it.contains(&receipt));
             for (version, kind) in selected {
                 let mut error = None;
                 if request.discard && kind != UnsentKind::Labels {
                     error = match keeps_older {
+                        _ if is_unsaved => Some(NOT_SAVED.to_owned()),
                         true => Some(COVERS_KEPT.to_owned()),
                         false => task.discard(version).await?,
                     };
@@ -215,6 +221,7 @@ impl Link {
                     size: object
                         .filter(|_| kind == UnsentKind::Object)
                         .map_or(0, |it| it.size),
+                    receipt: receipt.clone(),
                     error,
                 });
             }

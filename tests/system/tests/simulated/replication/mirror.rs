@@ -2,7 +2,7 @@
 
 use super::*;
 use ringfort_admin_api::failover::{
-    HandoverOutcome, PostHandover, PostPromotion, PostUnsentPage, RoleChange, UnsentRequest,
+    HandoverOutcome, PostHandover, PostPromotion, PostUnsentPage, RoleChange, UnsentChange, UnsentRequest,
 };
 use ringfort_admin_api::rewrite::{PostRewrite, RewriteKind, StartRewrite};
 use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
@@ -77,15 +77,24 @@ async fn promote(follower: &Site) {
 
 /// The keys of the unsent changes, or of the kept copies, which it discards.
 async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
-    let (mut keys, mut after) = (Vec::new(), None);
+    let mut changes = list_unsent(follower, erased, None).await?;
+    if erased {
+        changes = list_unsent(follower, erased, Some(&changes)).await?;
+    }
+    Ok(changes.into_iter().map(|it| it.key).collect())
+}
+
+/// Discards what is `saved`.
+async fn list_unsent(follower: &Site, erased: bool, saved: Option<&[UnsentChange]>) -> Result<Vec<UnsentChange>, String> {
+    let (mut changes, mut after) = (Vec::new(), None);
     loop {
         let (bucket, body) = (
             "bucket".to_owned(),
             UnsentRequest {
                 after,
-                discard: erased,
+                discard: saved.is_some(),
                 erased,
-                is_saved: erased,
+                saved: saved.map(|all| all.iter().map(|it| it.receipt.clone()).collect()),
             },
         );
         let page = follower
@@ -94,10 +103,10 @@ async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
             .call(PostUnsentPage { bucket, body })
             .await;
         let page = page.map_err(|it| it.to_string())?;
-        keys.extend(page.changes.into_iter().map(|it| it.key));
+        changes.extend(page.changes);
         after = page.next;
         if after.is_none() {
-            return Ok(keys);
+            return Ok(changes);
         }
     }
 }
@@ -630,5 +639,28 @@ fn only_level_5_has_a_grace_period_after_a_switch() {
                 status
             );
         }
+    });
+}
+
+#[test]
+fn a_discard_spares_what_was_erased_after_the_fetch() {
+    on_sites(false, async |here, there| {
+        let mut versions = Vec::new();
+        for key in ["saved", "grown", "grown", "late"] {
+            versions.push((key, here.send(&format!("PUT /bucket/{key}"), "x").await));
+        }
+        pair(&here, &there).await;
+        for (key, id) in &versions[..2] {
+            erase(&here, key, id).await;
+        }
+        let saved = list_unsent(&there, true, None).await.unwrap();
+        for (key, id) in &versions[2..] {
+            erase(&here, key, id).await;
+        }
+        for change in list_unsent(&there, true, Some(&saved)).await.unwrap() {
+            assert_eq!(change.error.is_none(), change.key == "saved", "{change:?}");
+        }
+        assert_eq!(unsent(&there, true).await.unwrap(), ["grown", "grown", "late"]);
+        assert_eq!(here.history().await, there.history().await);
     });
 }

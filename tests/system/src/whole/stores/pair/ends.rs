@@ -74,6 +74,21 @@ impl End {
         erased: bool,
         discard: bool,
     ) -> Result<Vec<UnsentChange>, String> {
+        let mut saved = None;
+        if erased && discard {
+            let listed = self.unsent_pages(bucket, true, false, None).await?;
+            saved = Some(listed.into_iter().map(|it| it.receipt).collect());
+        }
+        self.unsent_pages(bucket, erased, discard, saved).await
+    }
+
+    async fn unsent_pages(
+        &self,
+        bucket: &str,
+        erased: bool,
+        discard: bool,
+        saved: Option<Vec<String>>,
+    ) -> Result<Vec<UnsentChange>, String> {
         let (mut changes, mut after) = (Vec::new(), None);
         loop {
             let (bucket, body) = (
@@ -82,7 +97,7 @@ impl End {
                     after,
                     discard,
                     erased,
-                    is_saved: erased,
+                    saved: saved.clone(),
                 },
             );
             let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
