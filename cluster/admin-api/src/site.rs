@@ -160,7 +160,7 @@ pub struct SiteInfo {
     pub age_ms: Option<u64>,
     /// How often the sites are compared while nothing changes.
     pub compare_every_ms: u64,
-    /// Why the leader's last attempt failed.
+    /// Why the leader's last attempt failed. A follower learns only of a rollback.
     pub error: Option<String>,
     /// How many buckets follow.
     pub buckets: u64,

@@ -85,6 +85,12 @@ impl SharedJob for SiteJob {
             return Ok(Step::Done);
         };
         self.sites.end_following(&pairing).await?;
+        if pairing.is_rolled_back {
+            // Only a greeting tells the follower. If it fails, the next look repeats it, and `doctor` names the rollback anyway.
+            let pair = self.sites.pair().await?;
+            drop(self.sites.greet(&pair, &self.sites.peer(&pair)?).await);
+            return Ok(Step::Done);
+        }
         if !self.is_due(&pairing, true).await? {
             return Ok(Step::Done);
         }
@@ -106,14 +112,11 @@ impl SharedJob for SiteJob {
 impl SiteJob {
     async fn is_due(&self, pairing: &Pairing, may_list: bool) -> Result<bool, Interrupted> {
         let (sites, sending) = (&self.sites, &pairing.sending);
-        if pairing.is_rolled_back {
-            return Ok(false);
-        }
         let age_ms = pairing
             .report
             .compared_ms
             .map(|it| it.abs_diff(sites.now_ms()));
-        let is_current = sending.error.is_none()
+        let is_current = !pairing.is_rolled_back && sending.error.is_none()
             && sending.unlinked.is_empty()
             && pairing.pending.is_empty()
             && age_ms.is_some_and(|it| it < sites.compare_every_ms());

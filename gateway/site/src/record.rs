@@ -70,6 +70,7 @@ pub(crate) struct Sending {
     pub(crate) sent: Option<Sent>,
     /// Buckets whose link must be added, started over or removed.
     pub(crate) unlinked: BTreeSet<String>,
+    /// A follower has one only if the other site was rolled back.
     pub(crate) error: Option<String>,
 }
 
@@ -158,6 +159,10 @@ impl Pairing {
         if peer.term > self.term {
             self.term = peer.term;
             self.follow();
+        }
+        if !self.is_leading {
+            let why = "the leader was recovered or rolled back, and sends nothing";
+            self.sending.error = peer.is_rolled_back.then(|| why.to_owned());
         }
         Ok(())
     }

@@ -100,13 +100,19 @@ impl SiteInfo {
         }
         if self.is_rolled_back {
             let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
-            let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`.";
+            let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`. If the other site is lost, `ringfort site delete` alone makes `/health/writable` pass.";
             return vec![
                 problem(FindingCode::SiteRolledBack, ABOUT, what.to_owned(), remedy).risking(RISK),
             ];
         }
         let late = self.age_ms.filter(|it| *it > self.grace_ms());
         let stuck = match (&self.error, late) {
+            (Some(why), _) if self.role == SiteRole::Following => {
+                let what = format!("This copy is no longer updated: {why}.");
+                let remedy = "Run `ringfort replication promote --all` here and `ringfort site delete` there. Then pair them again from here with `ringfort site create --existing remove`.";
+                let risk = "Only this site may have the writes and revocations that the leader has lost.";
+                Some(problem(FindingCode::SiteFailing, ABOUT, what, remedy).risking(risk))
+            }
             (Some(why), _) => Some(
                 problem(
                     FindingCode::SiteFailing,

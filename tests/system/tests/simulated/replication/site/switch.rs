@@ -434,3 +434,33 @@ fn a_follower_that_was_rolled_back_gets_nothing_until_it_is_paired_again() {
         assert_eq!(here.history().await, there.history().await);
     });
 }
+
+#[test]
+fn both_sites_report_a_leader_that_was_rolled_back() {
+    on_pair(async |here, there| {
+        let machines = || here.cluster.machines.iter();
+        let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+        here.send("PUT /bucket/lost", "lost").await;
+        here.catch_up().await;
+        here.sync().await;
+        assert!(is_writable(&here).await && there.pairing().await.is_confirmed());
+        for gateway in &here.cluster.gateways.0 {
+            gateway.lock().crash();
+        }
+        for (machine, image) in machines().zip(images) {
+            machine.lock().restore(image).unwrap();
+        }
+        here.restart_gateways().await;
+        pass_seconds(20).await;
+        assert!(!is_writable(&here).await && !is_writable(&there).await);
+        let findings = there.pairing().await.findings();
+        assert!(findings.iter().any(|it| it.is_problem && it.what.contains("rolled back")), "{findings:?}");
+
+        let promotion = PostPromotion { body: all() };
+        there.cluster.admin(0).call(promotion).await.unwrap();
+        assert!(!is_writable(&here).await && is_writable(&there).await);
+        here.gateway().sites().remove().await.unwrap();
+        pair_up(&there, &here, site::ExistingItems::Remove).await;
+        assert_eq!((here.pairing().await.error, there.pairing().await.error), (None, None));
+    });
+}
