@@ -28,6 +28,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// How long one try compares keys.
 const COMPARE_MAX: Duration = Duration::from_secs(10);
+/// How long a successor is asked again whether it has taken over.
+const CONFIRM_MAX: Duration = Duration::from_secs(15);
 const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: run `ringfort layout apply --level 5` at both sites";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
@@ -65,10 +67,7 @@ impl Replicator {
             }
         }
         if delay.is_none() {
-            let confirmations = buckets.iter().map(|it| self.confirm(it).boxed());
-            let confirmations = confirmations.collect();
-            let outcomes = all_of(&buckets, run_all(confirmations).await)?;
-            delay = outcomes.into_iter().flatten().next();
+            delay = self.confirm_all(buckets.clone()).await?;
         }
         let paused_ms =
             fenced_at.map(|it: Instant| it.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
@@ -332,6 +331,23 @@ impl Replicator {
             return Err(ReplicationError::invalid(why));
         }
         Ok(())
+    }
+
+    /// A successor takes over only once it has asked this site in turn, which may fail at first.
+    #[boxed]
+    async fn confirm_all(&self, mut buckets: Vec<Arc<Bucket>>) -> Result<Option<Delay>, ReplicationError> {
+        let mut end = None;
+        loop {
+            let confirmations = buckets.iter().map(|it| self.confirm(it).boxed());
+            let confirmations = confirmations.collect();
+            let delays = all_of(&buckets, run_all(confirmations).await)?;
+            let asked = buckets.into_iter().zip(&delays);
+            buckets = asked.filter(|it| it.1.is_some()).map(|it| it.0).collect();
+            if buckets.is_empty() || Instant::now() >= *end.get_or_insert(Instant::now() + CONFIRM_MAX) {
+                return Ok(delays.into_iter().flatten().next());
+            }
+            sleep(POLL_EVERY * 10).await;
+        }
     }
 
     /// Tells the successor of a bucket that has been handed over, and checks that it accepts writes.

@@ -319,3 +319,26 @@ fn a_switch_to_another_kind_of_store_ends_the_link() {
         assert!(here.replicator().links().await.unwrap().is_empty());
     });
 }
+
+#[test]
+fn a_switch_waits_a_while_for_its_successor_to_take_over() {
+    on_pair(async |here, there| {
+        let (replicator, catalog) = (here.replicator(), here.gateway().catalog().clone());
+        let request = change();
+        let cutting = async {
+            while catalog.require_bucket("bucket").await.unwrap().accepts_writes() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            there.wire.cut();
+        };
+        let (handover, ()) = tokio::join!(replicator.fail_over(&request), cutting);
+        assert!(handover.unwrap().why.unwrap().contains("has not confirmed"));
+        let mending = async {
+            pass_seconds(12).await;
+            there.wire.mend();
+        };
+        let (handover, ()) = tokio::join!(replicator.fail_over(&request), mending);
+        assert_eq!(handover.unwrap().why, None);
+        assert!(there.accepts_writes().await);
+    });
+}
