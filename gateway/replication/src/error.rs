@@ -22,6 +22,9 @@ pub enum ReplicationError {
     /// The remote has failed or refused.
     #[error(transparent)]
     Remote(#[from] RemoteError),
+    /// The remote has all versions of a key, but refuses to delete some.
+    #[error(transparent)]
+    DeletionRefused(RemoteError),
     /// This cluster has failed or refused.
     #[error("{}", .0.describe())]
     Local(OperationError),

@@ -7,7 +7,6 @@ use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use crate::link::record::{LinkName, to_position};
 use crate::mirror::round::Delay;
-use crate::ringfort::exact::DELETION_REFUSED;
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, SITE_REMOTE};
@@ -153,15 +152,12 @@ impl Replicator {
         self.check_successor(bucket, peer).await?;
         let position = to_position(self.objects.feeds().barrier(bucket).await?);
         let end = Instant::now() + CATCH_UP_MAX;
-        let mut link = self.survey_to(bucket, peer, position, is_forced).await?;
-        while !link.info.has_sent(position) && Instant::now() < end {
-            sleep(POLL_EVERY).await;
-            link = self.survey_to(bucket, peer, position, is_forced).await?;
-        }
+        let wait = |end| self.await_sent(bucket, peer, position, end, is_forced);
+        let mut link = wait(end).await?;
         let is_checked = link.info.has_sent(position);
         if is_checked {
             self.check_link(&link).await?;
-            link = self.survey_to(bucket, peer, position, is_forced).await?;
+            link = wait(Instant::now()).await?;
         }
         let copies = CheckedCopies {
             position,
@@ -281,19 +277,9 @@ impl Replicator {
         let waits = buckets.iter().zip(peers).zip(positions);
         let waits = waits.map(|((bucket, peer), position)| {
             async move {
-                loop {
-                    let info = self
-                        .survey_to(bucket, peer, position, is_forced)
-                        .await?
-                        .info;
-                    if info.has_sent(position) {
-                        return Ok::<_, ReplicationError>(None);
-                    }
-                    if Instant::now() >= end {
-                        return Ok(Some(info.sentence()));
-                    }
-                    sleep(POLL_EVERY).await;
-                }
+                let link = self.await_sent(bucket, peer, position, end, is_forced);
+                let info = link.await?.info;
+                Ok::<_, ReplicationError>((!info.has_sent(position)).then(|| info.sentence()))
             }
             .boxed()
         });
@@ -377,28 +363,44 @@ impl Replicator {
         ))))
     }
 
-    /// For a forced switch, no key counts as failing if nothing but refused deletions is left before `position`.
+    /// Returns the link once it has sent everything before `position`, or at `end`. A forced switch ignores refused deletions.
     #[boxed]
-    async fn survey_to(
+    async fn await_sent(
         &self,
         bucket: &Bucket,
         peer: &ReplicationDestination,
         position: FeedPosition,
+        end: Instant,
         is_forced: bool,
     ) -> Result<SurveyedLink, ReplicationError> {
-        let mut link = self.survey_link(bucket, peer).await?;
-        if is_forced && link.info.next_unsent.is_none_or(|it| it >= position) {
-            let queue = self.retry_queue(&link.name);
-            queue.load().await?;
-            for (hash, _) in queue.after(None) {
-                let entry = queue.get(&hash).await?;
-                if entry.is_none_or(|it| !it.error.contains(DELETION_REFUSED)) {
-                    return Ok(link);
-                }
+        let mut seen = None;
+        loop {
+            let mut link = self.survey_link(bucket, peer).await?;
+            let parked_keys = std::mem::take(&mut link.info.parked_keys);
+            let may_pass = is_forced && parked_keys > 0 && link.info.has_sent(position);
+            // The queue is read again only once the link has worked on it.
+            let state = (parked_keys, link.record.progress.stepped_ms);
+            let is_news = may_pass && seen.replace(state) != Some(state);
+            if !is_news || self.has_parked_versions(&link.name).await? {
+                link.info.parked_keys = parked_keys;
             }
-            link.info.parked_keys = 0;
+            if link.info.has_sent(position) || Instant::now() >= end {
+                return Ok(link);
+            }
+            sleep(POLL_EVERY).await;
         }
-        Ok(link)
+    }
+
+    async fn has_parked_versions(&self, name: &LinkName) -> Result<bool, ReplicationError> {
+        let queue = self.retry_queue(name);
+        queue.load().await?;
+        for (hash, _) in queue.after(None) {
+            let entry = queue.get(&hash).await?;
+            if entry.is_none_or(|it| !it.work.has_only_deletions()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn survey_link(

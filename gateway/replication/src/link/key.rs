@@ -30,7 +30,7 @@ const PURGED_MAX: usize = 64;
 pub(crate) struct KeyWork {
     pub(crate) key: ObjectKey,
     pub(crate) reason: SyncReason,
-    /// The versions that have changed; `None`: any may have.
+    /// The versions that have changed; `None`: any may have. Empty after a failure: only refused deletions are left.
     pub(crate) changed: Option<BTreeSet<Ballot>>,
     /// The first version that is known to be no existing object.
     pub(crate) first_new: Option<Ballot>,
@@ -115,6 +115,11 @@ impl KeyWork {
     pub(crate) fn has_purged(&self, etag: &str, after: Option<Ballot>) -> bool {
         let mut removed = self.removed.iter();
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
+    }
+
+    /// Whether a key that has failed lacks no version at the destination.
+    pub(crate) fn has_only_deletions(&self) -> bool {
+        self.changed.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// Adds the work that a queued key has left.

@@ -18,8 +18,6 @@ use std::sync::Arc;
 
 /// How often labels are sent before the destination's revision is taken for unsettled.
 const REVISIONS_MAX: usize = 5;
-/// Marks the error of a key of which only refused deletions are left. Retry queues store it.
-pub(crate) const DELETION_REFUSED: &str = "if a lock or a snapshot holds version";
 
 impl KeyTask<'_> {
     /// `is_whole`: compare all versions, not only the newest.
@@ -92,14 +90,17 @@ impl KeyTask<'_> {
                         }
                         false => "end that",
                     };
-                    *message = format!("{message} ({DELETION_REFUSED} {id} there, {remedy})");
+                    *message = format!("{message} (if a lock or a snapshot holds version {id} there, {remedy})");
                     outcome = outcome.and(removed.map(drop));
                 } else {
                     removed?;
                 }
             }
         }
-        outcome
+        outcome.map_err(|error| match error {
+            ReplicationError::Remote(refusal) => ReplicationError::DeletionRefused(refusal),
+            other => other,
+        })
     }
 
     /// Returns its position at the destination, unless it is not to be sent.

@@ -20,6 +20,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -109,6 +110,8 @@ impl LinkRun<'_> {
             }
             Some(error) => {
                 let since_ms = self.ticket(&work, origin).await?.since_ms;
+                let has_arrived = matches!(error, ReplicationError::DeletionRefused(_));
+                work.changed = has_arrived.then(BTreeSet::new);
                 self.park(work, shorten(&error), since_ms).await
             }
         }
@@ -121,7 +124,9 @@ impl LinkRun<'_> {
             let bucket = self.link_incarnation.bucket;
             let mut claim = self.transfers.read(&tickets, bucket).await?;
             if let Some(mut work) = claim.work.take() {
+                let has_arrived = work.has_only_deletions();
                 self.add_earlier(&mut work).await?;
+                work.changed = has_arrived.then(BTreeSet::new);
                 self.park(work, claim.error.clone(), claim.since_ms).await?;
             }
             self.transfers.note_parked(claim);
@@ -147,12 +152,11 @@ impl LinkRun<'_> {
     #[boxed]
     async fn park(
         &self,
-        mut work: KeyWork,
+        work: KeyWork,
         error: String,
         since_ms: u64,
     ) -> Result<(), ReplicationError> {
         counter!(metrics::FAILED).increment(1);
-        work.changed = None;
         let key = self.entry(work, error);
         self.retry_queue.enqueue(key, since_ms).await
     }
@@ -285,7 +289,7 @@ impl KeyTask<'_> {
                 ReplicationError::Local(OperationError::BucketChanged) => return Err(error),
                 ReplicationError::Remote(RemoteError::Refused { status: 412, .. })
                 | ReplicationError::Local(_) => {}
-                ReplicationError::Remote(remote) => {
+                ReplicationError::Remote(remote) | ReplicationError::DeletionRefused(remote) => {
                     // Only if the bucket still answers is the key to blame.
                     let probe = link.store().bucket_versioning(&link.destination.bucket);
                     promptly(async { Ok(probe.await?) }).await?;

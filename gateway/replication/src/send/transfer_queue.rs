@@ -367,6 +367,22 @@ impl TransferQueue<'_> {
         Ok(())
     }
 
+    /// Leaves only the deletions of what was read. Work that has joined it since stays.
+    #[boxed]
+    pub(crate) async fn note_versions_sent(&self, claim: &Claim) -> Result<(), CatalogError> {
+        for (ticket, read) in &claim.entries {
+            let note = |slot: &mut Option<RetryEntry>| {
+                if let Some(entry) = slot.as_mut().filter(|it| **it == *read) {
+                    entry.work.changed = Some(BTreeSet::new());
+                }
+            };
+            let register = self.register(ticket);
+            let noted = self.catalog.update_replication_record(&register, note);
+            noted.await?;
+        }
+        Ok(())
+    }
+
     /// Asks the next run to move a key into the retry queue.
     #[boxed]
     pub(crate) async fn fail(&self, claim: &Claim, error: String) -> Result<(), CatalogError> {

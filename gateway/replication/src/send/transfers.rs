@@ -360,6 +360,9 @@ impl Transfers<'_> {
             }
         }
         if let Some(error) = failure {
+            if matches!(error, ReplicationError::DeletionRefused(_)) {
+                self.queue.note_versions_sent(&claim).await?;
+            }
             self.queue.fail(&claim, shorten(&error)).await?;
             replicator.wakeups.add(name, Task::Send);
         } else {
