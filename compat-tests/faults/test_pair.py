@@ -240,6 +240,16 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
         assert "Versions" not in second.s3().list_object_versions(Bucket=BUCKET)
 
 
+def test_a_full_mirror_without_snapshots_warns(tmp_path: Path) -> None:
+    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
+        consent = ("--peer-data", second.data, "--peer-admin-endpoint", f"http://{second.admin}")
+        addresses = (f"http://{second.endpoint}", "--own-url", f"http://{first.endpoint}")
+        for scheduled in (first, second):
+            scheduled.ringfort("site", "schedule", "--every", "1h", "--keep", "3")
+            created = first.run("site", "create", *addresses, *consent, "--version-deletes")
+            assert (created.returncode, "site schedule" in created.stderr) == (0, scheduled is first), created
+
+
 def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:
     return in_parallel(lambda key: s3.get_object(Bucket=bucket, Key=key)["Body"].read().decode(), keys)
 

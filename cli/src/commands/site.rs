@@ -10,7 +10,7 @@ use crate::failure::{FAILED, Failure};
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::site::{
     AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite,
     PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, REPLACED, SiteDifference,
@@ -24,6 +24,7 @@ use std::time::Duration;
 
 /// For how long comparisons may link no further bucket.
 const PATIENCE: Duration = Duration::from_secs(30);
+const NO_SCHEDULE: &str = "the follower has confirmed no snapshot schedule, so a stolen key can erase both copies: run `ringfort site schedule` at both sites";
 const NO_CONSENT: &str = "the other site's operator must consent: give --peer-admin-endpoint with its token, --peer-data, or --invitation-file with what `ringfort site invite` prints there";
 
 /// What to do.
@@ -193,12 +194,19 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         (None, None) if own.site.is_some() && args.existing.is_none() => None,
         (None, None) => return Err(Failure::usage(NO_CONSENT)),
     };
-    let body = AddSite {
-        requires_schedule: false,
+    let mut body = AddSite {
+        requires_schedule: args.version_deletes,
         invitation,
         options,
     };
-    client.call(PutSite { body }).await.map_err(strict)?;
+    let added = client.call(PutSite { body: body.clone() }).await;
+    if body.requires_schedule && matches!(added, Err(AdminError::Refused { .. })) {
+        body.requires_schedule = false;
+        client.call(PutSite { body }).await.map_err(strict)?;
+        anstream::eprintln!("warning: {NO_SCHEDULE}");
+    } else {
+        added.map_err(strict)?;
+    }
     let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
         anstream::println!(

@@ -116,7 +116,8 @@ impl SiteJob {
             .report
             .compared_ms
             .map(|it| it.abs_diff(sites.now_ms()));
-        let is_current = !pairing.is_rolled_back && sending.error.is_none()
+        let is_current = !pairing.is_rolled_back
+            && sending.error.is_none()
             && sending.unlinked.is_empty()
             && pairing.pending.is_empty()
             && age_ms.is_some_and(|it| it < sites.compare_every_ms());

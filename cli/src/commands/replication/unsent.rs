@@ -109,13 +109,20 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Given an `earlier` listing, it discards. With `--fetch`, the server spares every key that has changed since.
-async fn list(args: &UnsentArgs, name: &str, earlier: Option<&[Entry]>) -> Result<Vec<Entry>, Failure> {
+async fn list(
+    args: &UnsentArgs,
+    name: &str,
+    earlier: Option<&[Entry]>,
+) -> Result<Vec<Entry>, Failure> {
     let (mut entries, mut after) = (Vec::new(), None::<String>);
     loop {
         let saved = earlier.filter(|_| args.fetch.is_some()).map(|all| {
             let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());
             let keys = all[start..].chunk_by(|one, next| one.change.key == next.change.key);
-            Vec::from_iter(keys.take(RECEIPTS_MAX).map(|it| it[0].change.receipt.clone()))
+            Vec::from_iter(
+                keys.take(RECEIPTS_MAX)
+                    .map(|it| it[0].change.receipt.clone()),
+            )
         });
         let body = UnsentRequest {
             after,
@@ -209,7 +216,10 @@ async fn fetch(
                 .filter(|it| !it.is_empty()),
             Err(error @ AdminError::Refused { status: 400, .. }) => {
                 std::fs::remove_file(&partial).map_err(failed)?;
-                if path.metadata().is_ok_and(|it| it.is_file() && it.len() == change.size) {
+                if path
+                    .metadata()
+                    .is_ok_and(|it| it.is_file() && it.len() == change.size)
+                {
                     let synced = File::open(path).and_then(|it| it.sync_all());
                     return synced.map(|()| None).map_err(failed);
                 }

@@ -321,7 +321,10 @@ impl Replicator {
 
     /// A successor takes over only once it has asked this site in turn, which may fail at first.
     #[boxed]
-    async fn confirm_all(&self, mut buckets: Vec<Arc<Bucket>>) -> Result<Option<Delay>, ReplicationError> {
+    async fn confirm_all(
+        &self,
+        mut buckets: Vec<Arc<Bucket>>,
+    ) -> Result<Option<Delay>, ReplicationError> {
         let mut end = None;
         loop {
             let confirmations = buckets.iter().map(|it| self.confirm(it).boxed());
@@ -329,7 +332,9 @@ impl Replicator {
             let delays = all_of(&buckets, run_all(confirmations).await)?;
             let asked = buckets.into_iter().zip(&delays);
             buckets = asked.filter(|it| it.1.is_some()).map(|it| it.0).collect();
-            if buckets.is_empty() || Instant::now() >= *end.get_or_insert(Instant::now() + CONFIRM_MAX) {
+            if buckets.is_empty()
+                || Instant::now() >= *end.get_or_insert(Instant::now() + CONFIRM_MAX)
+            {
                 return Ok(delays.into_iter().flatten().next());
             }
             sleep(POLL_EVERY * 10).await;

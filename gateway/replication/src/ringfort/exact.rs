@@ -90,7 +90,9 @@ impl KeyTask<'_> {
                         }
                         false => "end that",
                     };
-                    *message = format!("{message} (if a lock or a snapshot holds version {id} there, {remedy})");
+                    *message = format!(
+                        "{message} (if a lock or a snapshot holds version {id} there, {remedy})"
+                    );
                     outcome = outcome.and(removed.map(drop));
                 } else {
                     removed?;

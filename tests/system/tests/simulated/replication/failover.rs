@@ -326,7 +326,12 @@ fn a_switch_waits_a_while_for_its_successor_to_take_over() {
         let (replicator, catalog) = (here.replicator(), here.gateway().catalog().clone());
         let request = change();
         let cutting = async {
-            while catalog.require_bucket("bucket").await.unwrap().accepts_writes() {
+            while catalog
+                .require_bucket("bucket")
+                .await
+                .unwrap()
+                .accepts_writes()
+            {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
             there.wire.cut();

@@ -2,7 +2,8 @@
 
 use super::*;
 use ringfort_admin_api::failover::{
-    HandoverOutcome, PostHandover, PostPromotion, PostUnsentPage, RoleChange, UnsentChange, UnsentRequest,
+    HandoverOutcome, PostHandover, PostPromotion, PostUnsentPage, RoleChange, UnsentChange,
+    UnsentRequest,
 };
 use ringfort_admin_api::rewrite::{PostRewrite, RewriteKind, StartRewrite};
 use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
@@ -85,7 +86,11 @@ async fn unsent(follower: &Site, erased: bool) -> Result<Vec<String>, String> {
 }
 
 /// Discards what is `saved`.
-async fn list_unsent(follower: &Site, erased: bool, saved: Option<&[UnsentChange]>) -> Result<Vec<UnsentChange>, String> {
+async fn list_unsent(
+    follower: &Site,
+    erased: bool,
+    saved: Option<&[UnsentChange]>,
+) -> Result<Vec<UnsentChange>, String> {
     let (mut changes, mut after) = (Vec::new(), None);
     loop {
         let (bucket, body) = (
@@ -660,7 +665,10 @@ fn a_discard_spares_what_was_erased_after_the_fetch() {
         for change in list_unsent(&there, true, Some(&saved)).await.unwrap() {
             assert_eq!(change.error.is_none(), change.key == "saved", "{change:?}");
         }
-        assert_eq!(unsent(&there, true).await.unwrap(), ["grown", "grown", "late"]);
+        assert_eq!(
+            unsent(&there, true).await.unwrap(),
+            ["grown", "grown", "late"]
+        );
         assert_eq!(here.history().await, there.history().await);
     });
 }

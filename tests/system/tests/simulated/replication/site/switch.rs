@@ -454,13 +454,21 @@ fn both_sites_report_a_leader_that_was_rolled_back() {
         pass_seconds(20).await;
         assert!(!is_writable(&here).await && !is_writable(&there).await);
         let findings = there.pairing().await.findings();
-        assert!(findings.iter().any(|it| it.is_problem && it.what.contains("rolled back")), "{findings:?}");
+        assert!(
+            findings
+                .iter()
+                .any(|it| it.is_problem && it.what.contains("rolled back")),
+            "{findings:?}"
+        );
 
         let promotion = PostPromotion { body: all() };
         there.cluster.admin(0).call(promotion).await.unwrap();
         assert!(!is_writable(&here).await && is_writable(&there).await);
         here.gateway().sites().remove().await.unwrap();
         pair_up(&there, &here, site::ExistingItems::Remove).await;
-        assert_eq!((here.pairing().await.error, there.pairing().await.error), (None, None));
+        assert_eq!(
+            (here.pairing().await.error, there.pairing().await.error),
+            (None, None)
+        );
     });
 }
