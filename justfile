@@ -57,9 +57,9 @@ soak seeds='100000':
     [ "$(id -u)" -ne 0 ] || target/checked/ringfort-chaos --pairs 40
     [ "$(id -u)" -ne 0 ] || just soak-cluster
 
-# Run every feature at once on real processes, with faults, on an optimised build. Needs root: `just soak-cluster --minutes 10`.
+# Run every feature at once on real processes, with faults, on an optimised build. Needs root and FUSE: `just soak-cluster --minutes 10`.
 soak-cluster *options: build
-    RINGFORT_BIN=target/release/ringfort compat-tests/run.sh --soak {{options}}
+    RINGFORT_BIN=target/release/ringfort compat-tests/run.sh --soak --spinning {{options}}
 
 # Run the engine's crash model with fresh seeds for this many minutes.
 engine-model minutes='15':

@@ -77,12 +77,12 @@ def loop_device(file: Path) -> Iterator[str]:
 
 
 @contextmanager
-def emulated_disk(kind: str) -> Iterator[Disk]:
+def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES) -> Iterator[Disk]:
     if os.geteuid() != 0:
         sys.exit("an emulated disk needs mounts and a loop device: run this as root")
     with tempfile.TemporaryDirectory(prefix="ringfort-disk-") as folder, ExitStack() as undo:
         program, served, image, counters = (Path(folder, name) for name in ("emulator", "served", "image", "counters"))
-        for path, size in (served, 0), (image, IMAGE_BYTES), (counters, mmap.PAGESIZE):
+        for path, size in (served, 0), (image, image_bytes), (counters, mmap.PAGESIZE):
             path.touch()
             os.truncate(path, size)
         run("cc", "-O1", "-Wall", "-Wextra", "-o", program, *Path(__file__).with_name("emulator").glob("*.c"), "-lm")

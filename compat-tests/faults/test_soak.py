@@ -7,7 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from harness.made import made_bytes
 from soak.doctor import false_reports
+from soak.extraction import differences, unexplained_gaps
 from soak.journal import Disturbance
 from soak.level import trend
 from soak.model import DOUBT_SECONDS, MARKER, Key, Version, Violation
@@ -96,9 +98,50 @@ def test_a_problem_is_false_unless_a_fault_explains_it():
     assert false_reports([true, note], []) == [true]
 
 
+@pytest.fixture
+def extracted(tmp_path):
+    """A key with a tiered version, a marker and a locked version, and the lines that `extract` owes for it."""
+    key = Key("bucket", "key")
+    locked = Version("new", "new", 9, id="3", etag='"e"', is_held=True, retained_until=5)
+    key.applied((Version("old", "old", 9, id="1", may_be_tiered=True, expires_at=10), Version(MARKER, id="2"), locked))
+    for name in ("old", "new"):
+        (tmp_path / name).write_bytes(made_bytes(name, 9))
+    line = dict(bucket="bucket", key="key", is_latest=False, size=9, etag="e", legal_hold=None, retain_until_ms=None)
+    lock = dict(legal_hold=True, retain_until_ms=5000)
+    return key, [
+        line | lock | dict(version_id="3", status="written", metadata={"name": "new"}, path="new", is_latest=True),
+        line | dict(version_id="2", status="delete-marker"),
+        line | dict(version_id="1", status="tiered", metadata={"name": "old"}),
+    ]
+
+
+def test_an_extraction_has_the_models_versions_and_no_others(extracted, tmp_path):
+    key, (new, marker, old) = extracted
+    assert not list(differences([key], [new, marker, old], tmp_path, now=9))
+    assert not list(differences([key], [new, marker], tmp_path, now=10))
+    for lines in [], [new, marker], [new, old], [new, old, marker], [new, marker, old, old], [new, marker, old, new | {"key": "other"}]:
+        assert list(differences([key], lines, tmp_path, now=9)), lines
+
+
+def test_each_field_of_an_extracted_version_counts(extracted, tmp_path):
+    key, (new, *older) = extracted
+    wrong = dict(path="old", version_id="4", metadata={}, is_latest=False, size=8, etag="f", legal_hold=None, retain_until_ms=None)
+    for field, value in (*wrong.items(), *(("status", it) for it in ("tiered", "uncertain", "lost", "locked", "delete-marker"))):
+        assert list(differences([key], [new | {field: value}, *older], tmp_path, now=9)), (field, value)
+
+
+def test_only_flipped_bits_explain_a_gap_in_an_extraction():
+    damage, rotten = {"type": "damage", "disk": "/n1", "file": "segment-1"}, [Path("/n1/segment-1")]
+    assert not list(unexplained_gaps([damage], rotten))
+    for line in damage | {"disk": "/n2"}, {"type": "partitions"}, {"type": "minority"}:
+        assert list(unexplained_gaps([line], rotten)), line
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount its disks")
 def test_a_sabotaged_run_fails_and_names_the_lost_object(tmp_path):
     argv = [sys.executable, "-m", "soak", "--sabotage", "--minutes=0.1", "--disk-mib=512", "--faults=kill-gateway", f"--reports={tmp_path}"]
     done = subprocess.run(argv, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
-    assert done.returncode == 1 and "plain/ballast/00000 has []" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 1, done.stdout + done.stderr
+    for check in ("lost or wrong", "extract"):
+        assert f"FAILED, {check}: plain/ballast/00000 has []" in done.stdout, done.stdout + done.stderr
     print(done.stdout)

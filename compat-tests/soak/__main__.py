@@ -21,6 +21,7 @@ from .audit import audit
 from .chores import Chores
 from .deployment import PLAIN, Deployment, running_deployment
 from .doctor import Doctor
+from .extraction import check_extraction
 from .faults import FAULTS, suffer
 from .journal import Journal
 from .samples import Samples
@@ -37,6 +38,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rate", type=float, default=30, help="operations per second, of about two requests each (default: 30)")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), help="default: a fresh one")
     parser.add_argument("--disk-mib", type=int, default=768, help="the size of each of the three disks, in memory (default: 768)")
+    parser.add_argument("--spinning", action="store_true", help="put one node on an emulated spinning disk: see bench/emulated_disk.py")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help=f"of {', '.join(FAULTS)}")
     parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 120)")
     parser.add_argument("--reports", type=Path, help="where the logs and samples go (default: a new temporary folder)")
@@ -53,7 +55,11 @@ def parse_arguments() -> argparse.Namespace:
 def in_background(workload: Workload, doctor: Doctor, samples: Samples, options: argparse.Namespace) -> Iterator[None]:
     stopped = threading.Event()
     tasks = [partial(workload.run, number, options.rate) for number in range(WORKERS)]
-    tasks += [partial(doctor.watch), partial(samples.watch, options.reports / "samples.jsonl")]
+    tasks += [
+        partial(doctor.watch),
+        partial(samples.watch, options.reports / "samples.jsonl"),
+        partial(workload.deployment.keep_cache_cold),
+    ]
     tasks += [partial(witness, doctor, it) for it in doctor.cluster.endpoints]
     threads = [threading.Thread(target=task, args=[stopped], daemon=True) for task in tasks]
     for thread in threads:
@@ -94,9 +100,12 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     cores, own = ((now - then) / journal.now() for now, then in zip(cpu_seconds(deployment), cpu_began, strict=True))
     rate = journal.counts["operations"] / journal.now()
     journal.say(f"clients stop: {rate:.1f} operations a second took {cores:.2f} cores, of which the test itself took {own:.2f}")
+    if disk := deployment.spinning_disk:
+        journal.say(disk.describe_load())
     audit(deployment, workload, journal)
     samples.note_work()
     samples.judge(duration)
+    check_extraction(deployment, workload, journal)
 
 
 def cpu_seconds(deployment: Deployment) -> tuple[float, float]:
@@ -118,7 +127,7 @@ def main() -> int:
     with (
         tempfile.TemporaryDirectory(prefix="ringfort-soak-") as folder,
         journal.checking("the run"),
-        running_deployment(Path(folder), options.disk_mib, options.reports) as deployment,
+        running_deployment(Path(folder), options.disk_mib, options.spinning, options.reports) as deployment,
     ):
         soak(deployment, journal, options)
     print(", ".join(f"{count:,} {what}" for what, count in sorted(journal.counts.items())))

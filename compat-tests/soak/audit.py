@@ -56,7 +56,7 @@ def read_back(client: Client, keys: Sequence[Key], failure: str) -> None:
 
 def check_listings(deployment: Deployment, workload: Workload) -> None:
     s3, keys = deployment.s3(), workload.keys()
-    broken = {str(key) for worker in workload.workers for key in worker.broken}
+    broken = workload.broken_keys()
     for bucket in (PLAIN, LOCKED, REPLICATED, SNAPSHOTS):
         entries = versions(s3, bucket, ("Versions", "DeleteMarkers"))
         listed = {(it["Key"], it["VersionId"]) for it in entries if f"{bucket}/{it['Key']}" not in broken}

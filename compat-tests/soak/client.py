@@ -29,10 +29,14 @@ def md5_of(body: bytes) -> str:
     return base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
 
 
+def customer_secret(key: Key) -> bytes:
+    return bytes(made_bytes(key.name, 32))
+
+
 def customer_headers(key: Key) -> dict[str, str]:
     if not key.name.startswith(CUSTOMER_PREFIX):
         return {}
-    secret = made_bytes(key.name, 32)
+    secret = customer_secret(key)
     values = {"algorithm": "AES256", "key": base64.b64encode(secret).decode(), "key-md5": md5_of(secret)}
     return {f"{ENCRYPTION}-customer-{name}": value for name, value in values.items()}
 

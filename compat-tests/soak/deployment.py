@@ -1,6 +1,7 @@
 """What a soak runs on: three nodes with small disks, two gateways, two other stores and a webhook, with every feature set up."""
 
 import shutil
+import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -10,9 +11,10 @@ from harness.clients import s3_client
 from harness.cluster import Cluster
 from harness.events import Webhook, queue_rule
 from harness.made import made_bytes
-from harness.slow import SmallDisk
 from harness.store import Store
 from harness.tiers import TIER_BUCKET, tier_words
+
+from .disks import MemoryDisk, SpinningDisk
 
 MIB = 1 << 20
 RESERVE_MIB = 32
@@ -24,6 +26,9 @@ CODED, CONVERTED, TIER = "STANDARD_IA", "ONEZONE_IA", "GLACIER_IR"
 KMS_KEY = "soak"
 # No fault restarts these processes: a restart would hide a leak.
 WITNESSES = ("n1", "g1")
+# With `--spinning`, this node has the spinning disk. Every fault of a node can hit it.
+SPINNING_NODE = "n3"
+CACHED_SECONDS = 10
 
 # What takes hours or days by default must happen many times in a run.
 STORAGE = {"disk-reserve-mib": str(RESERVE_MIB), "gc-interval": "30s", "tombstone-age": "3m", "orphan-age": "3m"}
@@ -40,15 +45,17 @@ SETTINGS = STORAGE | {
 
 
 class Deployment:
-    def __init__(self, folder: Path, disk_mib: int) -> None:
-        self.folder, self.disk_bytes = folder, disk_mib * MIB
+    def __init__(self, folder: Path, disk_mib: int, has_spinning_disk: bool, reports: Path) -> None:
+        self.folder, self.disk_bytes, self.has_spinning_disk, self.reports = folder, disk_mib * MIB, has_spinning_disk, reports
+        self.exported_keys = folder / "exported.keys"
         variables = {f"RINGFORT_{name.upper().replace('-', '_')}": value for name, value in SETTINGS.items()}
         self.cluster = Cluster(folder=folder, settings=variables)
         flags = [f"--{name}={value}" for name, value in STORAGE.items()]
         # `remote` is the destination of replication. `cold` has the tier, and the source of imports.
         self.stores = {name: Store(folder / name, more=flags) for name in ("remote", "cold")}
         self.webhook = Webhook(folder)
-        self.disks: dict[str, SmallDisk] = {}
+        self.disks: dict[str, MemoryDisk | SpinningDisk] = {}
+        self.rotten_files: set[Path] = set()
 
     @property
     def processes(self) -> dict[str, Any]:
@@ -59,7 +66,18 @@ class Deployment:
         return s3_client(self.cluster.endpoints[0], self.cluster.keys, retries={"total_max_attempts": 1})
 
     def mount_disk(self, node: str) -> None:
-        self.disks[node] = SmallDisk(self.folder / node / "disk1", self.disk_bytes // MIB)
+        kind = SpinningDisk if self.has_spinning_disk and node == SPINNING_NODE else MemoryDisk
+        self.disks[node] = kind(self.folder / node / "disk1", self.disk_bytes // MIB)
+
+    @property
+    def spinning_disk(self) -> SpinningDisk | None:
+        disk = self.disks.get(SPINNING_NODE)
+        return disk if isinstance(disk, SpinningDisk) else None
+
+    def keep_cache_cold(self, stopped: threading.Event) -> None:
+        while not stopped.wait(CACHED_SECONDS):
+            if disk := self.spinning_disk:
+                disk.drop_cache()
 
     def used_bytes(self, node: str) -> int:
         return self.disk_bytes - int(self.disks[node].free_bytes())
@@ -76,9 +94,8 @@ class Deployment:
             self.cluster.restart(self.processes[name])
 
     def export_keys(self) -> None:
-        file = self.folder / "exported.keys"
-        file.unlink(missing_ok=True)
-        self.cluster.admin("kms", "export", "--output", file)
+        self.exported_keys.unlink(missing_ok=True)
+        self.cluster.admin("kms", "export", "--output", self.exported_keys)
 
     def start(self) -> None:
         for node in ("n1", "n2", "n3"):
@@ -143,10 +160,10 @@ class Deployment:
         for process in self.processes.values():
             process.kill()
 
-    def save_logs(self, reports: Path) -> None:
+    def save_logs(self) -> None:
         for name, process in self.processes.items():
             if process.log_path.exists():
-                shutil.copy(process.log_path, reports / f"{name}.log")
+                shutil.copy(process.log_path, self.reports / f"{name}.log")
 
     def unmount_disks(self) -> None:
         for disk in self.disks.values():
@@ -154,11 +171,11 @@ class Deployment:
 
 
 @contextmanager
-def running_deployment(folder: Path, disk_mib: int, reports: Path) -> Iterator[Deployment]:
-    deployment = Deployment(folder, disk_mib)
+def running_deployment(folder: Path, disk_mib: int, has_spinning_disk: bool, reports: Path) -> Iterator[Deployment]:
+    deployment = Deployment(folder, disk_mib, has_spinning_disk, reports)
     with ExitStack() as stack:
         stack.callback(deployment.unmount_disks)
-        stack.callback(deployment.save_logs, reports)
+        stack.callback(deployment.save_logs)
         stack.callback(deployment.kill)
         deployment.start()
         yield deployment

@@ -30,6 +30,7 @@ class Doctor:
         self.cluster, self.journal = cluster, journal
         names = (process.name for process in cluster.processes)
         self.addresses: dict[str, str] = dict(zip(names, (*cluster.node_admin, *cluster.gateway_admin), strict=True))
+        self.shown_notes: set[str] = set()
 
     def ask(self, process: str) -> list[Finding]:
         began = self.journal.now()
@@ -40,6 +41,10 @@ class Doctor:
         during = " and ".join(it.name for it in disturbances) or "no fault"
         for finding in false_reports(findings, disturbances):
             self.journal.fail(f"false report {finding['code']} during {during}", f"{process} says: {finding['what']}")
+        for finding in findings:
+            if not (disturbances or finding["is_problem"] or finding["code"] in self.shown_notes):
+                self.shown_notes.add(finding["code"])
+                self.journal.say(f"a note between faults, {finding['code']}: {finding['what']}")
         return findings
 
     def is_quiet(self) -> bool:

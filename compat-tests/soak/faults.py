@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 
 from harness.cluster import http_status
-from harness.incidents import faked_clock, without_inodes
+from harness.incidents import faked_clock
 from harness.process import wait_until
 from harness.segments import CHUNK, ROW, flip, records_of
 
@@ -57,6 +57,7 @@ def rotten(deployment: Deployment, node: str, draws: random.Random) -> Iterator[
     """Flips bits in rows and chunks of many segments: reads and compaction remove some of them before a scrub comes."""
     closed = sorted(deployment.disks[node].folder.glob("segment-*"))[:-1]
     for path in draws.sample(closed, min(len(closed), 12)):
+        deployment.rotten_files.add(path)
         with suppress(FileNotFoundError):
             records = [it for it in records_of(path) if it.kind in (ROW, CHUNK) and it.payload_at < it.end]
             for record in draws.sample(records, min(len(records), 2)):
@@ -150,7 +151,7 @@ FAULTS = {
     "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing", "clone-waiting", "requests-failing"]),
     "stop-webhook": Fault(killed, ["webhook"], ["feed-failing"]),
     "crash-loop": Fault(crashing, ["n2", "n3"], ["process-crashing"], (*NODE_FAILS, "disk-closed", "views-differ")),
-    "no-inodes": Fault(lambda it, node, _: without_inodes(it.disks[node].folder), ["n2", "n3"], ["folder-unwritable"], DISK_REFUSES),
+    "no-inodes": Fault(lambda it, node, _: it.disks[node].without_inodes(), ["n2", "n3"], ["folder-unwritable"], DISK_REFUSES),
     "clock-ahead": Fault(ahead, ["g2"], ["clocks-astray"], ["probe-failing", "requests-failing", "job-failing"], SHOWS_SECONDS + 10),
     "rolling-restart": Fault(restarted_in_turn, [EACH], [], (*NODE_AWAY, "views-differ")),
     "strangers": Fault(flooded, ["nobody"]),

@@ -36,6 +36,8 @@ class Version:
     retained_until: float = 0
     # From then on, a lifecycle rule may remove it.
     expires_at: float = math.inf
+    # Its storage class or a lifecycle rule sends its body to the tier.
+    may_be_tiered: bool = False
 
 
 # The oldest comes first.

@@ -139,6 +139,7 @@ class Worker(Client):
 
     def draw_options(self, key: Key, version: Version) -> tuple[Version, dict[str, str]]:
         (storage_class,) = self.random.choices(("STANDARD", CODED, CONVERTED, TIER), (4, 4, 2, 1))
+        version = replace(version, may_be_tiered=storage_class == TIER or key.name.startswith("cooling/"))
         headers = {NAME: version.name, "x-amz-storage-class": storage_class} | customer_headers(key)
         if not customer_headers(key) and (encryption := self.random.choice((None, None, "AES256", "aws:kms"))):
             version = replace(version, encryption=encryption)
@@ -186,6 +187,9 @@ class Workload:
 
     def keys(self) -> list[Key]:
         return [key for worker in self.workers for key in worker.keys if key not in worker.broken] + self.ballast
+
+    def broken_keys(self) -> set[str]:
+        return {str(key) for worker in self.workers for key in worker.broken}
 
     def write_every_key(self) -> None:
         in_parallel(lambda worker: [worker.write(key, number) for number, peers in worker.peers.items() for key in peers], self.workers)
