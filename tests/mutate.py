@@ -4,6 +4,7 @@
     tests/mutate.py            every mutation of tests/mutations/
     tests/mutate.py NAME...    some of them
     tests/mutate.py --shard=2/4   the second of every four
+    tests/mutate.py --since=COMMIT   those in files that have changed since then
     tests/mutate.py --check    only whether each still finds its place and its test, and each promise has one; builds nothing
 
 `caught_by` names one check, or a list of checks that must all see the mutation:
@@ -307,6 +308,15 @@ def look_at_all(programs, mutations):
     return sorted(missed)
 
 
+def changed_files(commit: str) -> set[str]:
+    """The files of the working tree that differ from a commit."""
+    command = ["git", "diff", "--name-only", "--end-of-options", commit, "--"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    if done.returncode:
+        sys.exit(f"cannot compare with {commit}: {done.stderr.strip()}")
+    return set(done.stdout.splitlines())
+
+
 def main(words):
     tables = sorted((ROOT / "tests" / "mutations").glob("*.toml"))
     mutations = [one for table in tables for one in tomllib.loads(table.read_text())["mutation"]]
@@ -325,6 +335,12 @@ def main(words):
             sys.exit(f"there is no shard {index} of {count}")
         # In the order of their checks, so that each shard gets its share of the slow ones.
         words = [one["name"] for one in sorted(mutations, key=checks_of)][index - 1 :: count]
+    elif len(words) == 1 and (since := re.fullmatch(r"--since=(.+)", words[0])):
+        changed = changed_files(since[1])
+        words = [one["name"] for one in mutations if one["file"] in changed]
+        if not words:
+            print(f"no file with a mutation has changed since {since[1]}")
+            return
     if unknown := set(words) - names:
         sys.exit(f"no mutation is called {', '.join(sorted(unknown))}")
     chosen = [one for one in mutations if not words or one["name"] in words]
