@@ -2,9 +2,8 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::identities::KeyTerms;
 use super::key_rules::{check_id, check_secret};
-use super::model::key::{AccessKey, NewKey};
+use super::model::key::{AccessKey, KeyTerms, NewKey};
 use super::model::limits::{RateLimit, SharedLimit};
 use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, Register, Update};

@@ -2,8 +2,7 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::identities::KeyTerms;
-use super::model::key::{NewKey, ROOT_ACCOUNT};
+use super::model::key::{KeyTerms, NewKey, ROOT_ACCOUNT};
 use super::record::KeyRecord;
 use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;

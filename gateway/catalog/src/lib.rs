@@ -80,29 +80,31 @@ pub use feed_log::{Batch, FeedLog, Progress, StuckEvent};
 pub use feed_state::FeedOwner;
 pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
-    Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
-    NewIdentity, PolicyVersion, RoleTerms, aws_policies, mark_disabled,
+    Identity, IdentityError, IdentityKind, KnownIds, ManagedPolicy, NewIdentity, PolicyVersion,
+    RoleTerms, aws_policies, mark_disabled,
 };
 pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
 };
-pub use identities::{KEYS_MAX, KeyNotes, QUOTAS, SessionSeed, iam_arn, read_role_arn};
+pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, read_role_arn};
 pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
 pub use leading_slash::LeadingSlash;
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
-pub use model::bucket::{Bucket, BucketImport, BucketPolicy, BucketRole, RoleState, Sharing, Term};
+pub use model::bucket::{
+    Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, RoleState, Sharing, Term,
+};
 pub use model::feed::{FeedState, LogPosition, Subscription};
 pub use model::key::{
-    AccessKey, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT, Session, SessionRole,
+    AccessKey, IdentityRef, KeyNotes, KeyTerms, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT,
+    Session, SessionRole, iam_arn,
 };
 pub use model::limits::{Quota, RateLimit, SharedLimit};
 pub use model::snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, SnapshotNotes,
     SnapshotSchedule, Snapshots, check_snapshot_name,
 };
-pub use paired_bucket::BucketPairing;
 pub use poll::CachedPoll;
 pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};

@@ -2,7 +2,7 @@
 
 use crate::bucket_register::raising;
 use crate::record::{BucketRecord, RecordError, read_extension};
-use crate::{Bucket, Catalog, CatalogError};
+use crate::{Bucket, BucketPairing, Catalog, CatalogError};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::BucketLock;
@@ -15,15 +15,6 @@ pub(crate) const LEADER_LOCK: Extension<BucketLock> = Extension::new(ExtensionTa
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK]);
-
-/// What pairing has noted about a bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BucketPairing {
-    /// Drawn when a pairing made this bucket a copy, if it existed before.
-    pub incarnation: Option<u64>,
-    /// Whether its object lock is the leader's, and not this site's own.
-    pub has_leader_lock: bool,
-}
 
 impl Bucket {
     /// Whether one of its rules leads to the paired site.

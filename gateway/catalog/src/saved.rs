@@ -2,11 +2,12 @@
 
 use super::buckets::to_bucket;
 use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
-use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy};
+use super::identities::{Entity, Identity, IdentityKind, ManagedPolicy};
 use super::model::limits::Quota;
 use super::quota;
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
 use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
+use crate::model::key::KeyTerms;
 use crate::registers::READS_AT_ONCE;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};

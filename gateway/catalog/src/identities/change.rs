@@ -3,14 +3,14 @@
 
 use super::error::IdentityError;
 use super::managed;
-use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::{
     LINKS_MAX, NewIdentity, check_document, check_inline, check_name, check_path, check_tags,
     is_same_tag, name_bytes_max,
 };
 use super::store::missing;
 use crate::key_rules::draw_id;
-use crate::{Catalog, CatalogError};
+use crate::{Catalog, CatalogError, IdentityRef};
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 

@@ -3,12 +3,12 @@
 use super::change::IdentityResult;
 use super::error::IdentityError;
 use super::imported::IdentityRights;
-use super::record::{Identity, IdentityKind, KeyTerms, ManagedPolicy};
+use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::role::{RoleTerms, SessionSeed};
 use super::rules::{NewIdentity, check_inline};
 use super::store::{POLICY, register};
 use crate::registers::Update;
-use crate::{Catalog, NewKey, RateLimit, Role, SharedLimit};
+use crate::{Catalog, KeyTerms, NewKey, RateLimit, Role, SharedLimit};
 use ringfort_policy::Policy;
 use ringfort_wire::task::boxed;
 

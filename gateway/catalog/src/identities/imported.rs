@@ -3,10 +3,10 @@
 
 use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::{LINKS_MAX, NewIdentity, check_inline};
 use super::store::{register, taken};
-use crate::Catalog;
+use crate::{Catalog, IdentityRef};
 use ringfort_wire::task::boxed;
 
 /// All that decides what a user or a group may do.

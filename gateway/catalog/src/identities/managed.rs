@@ -1,6 +1,7 @@
 //! The AWS managed policies that apply to Ringfort. Every account has them, and they never change.
 
-use super::record::{IdentityRef, ManagedPolicy, PolicyVersion};
+use super::record::{ManagedPolicy, PolicyVersion};
+use crate::model::key::IdentityRef;
 use ringfort_types::manifest::Extensions;
 
 /// The placeholder id in links to them.

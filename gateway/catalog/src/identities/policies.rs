@@ -3,12 +3,12 @@
 use super::change::IdentityResult;
 use super::error::IdentityError;
 use super::managed::aws_policies;
-use super::record::{IdentityKind, IdentityRef, ManagedPolicy, PolicyVersion};
+use super::record::{IdentityKind, ManagedPolicy, PolicyVersion};
 use super::rules::{
     NewIdentity, VERSIONS_MAX, check_description, check_document, check_path, check_policy_name,
     check_tags,
 };
-use crate::{Catalog, CatalogError};
+use crate::{Catalog, CatalogError, IdentityRef};
 use ringfort_policy::account_id;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;

@@ -1,9 +1,9 @@
 //! The policies that apply to the user of an access key: read and cached with the key.
 
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::{initiator, managed};
-use crate::model::key::{NamedPolicy, Principal};
+use crate::model::key::{IdentityRef, NamedPolicy, Principal};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};

@@ -1,8 +1,8 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
 use crate::CatalogError;
+use crate::model::key::{IdentityRef, KeyNotes, KeyTerms, iam_arn};
 use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
-use ringfort_policy::account_id;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
@@ -46,15 +46,6 @@ impl IdentityKind {
             Self::Role => "role",
         }
     }
-}
-
-/// A reference by name and by an id that is never reused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdentityRef {
-    /// Its name.
-    pub name: String,
-    /// Its id.
-    pub id: String,
 }
 
 /// A user, a group or a role.
@@ -219,70 +210,7 @@ fn arn(account: &str, kind: &str, path: &str, name: &str) -> String {
     iam_arn(account, &format!("{kind}{path}{name}"))
 }
 
-/// The ARN of something in an account, such as `user/alice`.
-pub fn iam_arn(account: &str, resource: &str) -> String {
-    let account = match account {
-        // AWS's policies belong to every account.
-        "" => "aws".to_owned(),
-        account => account_id(account),
-    };
-    format!("arn:aws:iam::{account}:{resource}")
-}
-
-/// The terms on which an access key is valid.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyTerms {
-    /// The user that owns the key, whose policies decide what it may do. `None`: its role and its buckets decide.
-    pub user: Option<IdentityRef>,
-    /// Whether it is disabled.
-    pub is_inactive: bool,
-    /// When it expires, in milliseconds since 1970; `None`: never.
-    pub expires_ms: Option<u64>,
-    /// A policy that must allow whatever the key does. It allows nothing by itself.
-    pub policy: Option<String>,
-    /// Who owned each bucket on the key's list when the key was created; `None`: not recorded. Stored in an extension of its own.
-    #[serde(skip)]
-    pub bucket_owners: Option<BTreeMap<String, String>>,
-    /// The id of the key whose [rate limit it shares](crate::SharedLimit). Stored in an extension of its own.
-    #[serde(skip)]
-    pub limit_holder: Option<String>,
-    /// Set for a service account of MinIO. Stored in an extension of its own.
-    #[serde(skip)]
-    pub notes: Option<Box<KeyNotes>>,
-    /// Whether it has rights over the cluster, and a secret that an operator has chosen. Stored in an extension of its own.
-    #[serde(skip)]
-    pub is_operator: bool,
-}
-
-/// What MinIO's clients set on a service account, and expect to read back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyNotes {
-    /// A short name.
-    pub name: String,
-    /// A free-form description.
-    pub description: String,
-    /// The document that [`KeyTerms::policy`] was translated from.
-    pub source: Option<String>,
-    /// For a key without a user, the id of the key that it was created for.
-    pub parent: Option<String>,
-}
-
 impl KeyTerms {
-    /// Whether a key with these terms can be used at this time.
-    #[must_use]
-    pub fn hold_at(&self, now_ms: u64) -> bool {
-        !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
-    }
-
-    /// Whether these are the default terms, which every key had in the first release.
-    #[must_use]
-    pub fn are_plain(&self) -> bool {
-        self.user.is_none()
-            && !self.is_inactive
-            && self.expires_ms.is_none()
-            && self.policy.is_none()
-    }
-
     pub(crate) fn to_extensions(&self) -> Extensions {
         let mut extensions = Extensions::new();
         self.write_to(&mut extensions);

@@ -3,10 +3,10 @@
 use super::bindings;
 use super::change::POLICY_NAME_BYTES_MAX;
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, IdentityRef};
+use super::record::{Identity, IdentityKind};
 use super::rules::{NewIdentity, check_description, check_document, check_inline, check_name};
 use crate::key_rules::{check_owner, draw_id};
-use crate::model::key::{Principal, ROOT_ACCOUNT};
+use crate::model::key::{IdentityRef, Principal, ROOT_ACCOUNT};
 use crate::record::RecordError;
 use crate::{Catalog, CatalogError, SharedLimit};
 use ringfort_policy::{Policy, PrincipalName, account_id};

@@ -1,11 +1,11 @@
 //! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
 
 use super::error::IdentityError;
-use super::record::{Identified, Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::record::{Identified, Identity, IdentityKind, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::record::{self, Record};
 use crate::registers::{Register, Update};
-use crate::{Catalog, CatalogError};
+use crate::{Catalog, CatalogError, IdentityRef};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 

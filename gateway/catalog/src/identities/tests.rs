@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::OneNode;
-use crate::{AccessKey, Catalog, CatalogError, NewKey, Role};
+use crate::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
 use tokio::sync::watch;
 
 const ACCOUNT: &str = "root";

@@ -2,9 +2,9 @@
 
 use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, KeyTerms};
+use super::record::{Identity, IdentityKind};
 use super::rules::KEYS_MAX;
-use crate::{AccessKey, Catalog, CatalogError, NewKey, Role, SharedLimit};
+use crate::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_wire::task::boxed;
 
 impl Catalog {

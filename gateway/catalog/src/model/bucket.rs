@@ -52,7 +52,7 @@ pub struct Bucket {
     /// Who else may use it.
     pub sharing: Sharing,
     /// What the pairing of its site has noted.
-    pub pairing: crate::BucketPairing,
+    pub pairing: BucketPairing,
     /// Whether another Ringfort has replicated into it.
     pub has_replicas: bool,
     /// Its part in a pair of sites, if an operator has given it one.
@@ -178,4 +178,13 @@ pub struct BucketRole {
     pub peer: Option<ReplicationDestination>,
     /// When it entered this state, in milliseconds since 1970.
     pub since_ms: u64,
+}
+
+/// What pairing has noted about a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BucketPairing {
+    /// Drawn when a pairing made this bucket a copy, if it existed before.
+    pub incarnation: Option<u64>,
+    /// Whether its object lock is the leader's, and not this site's own.
+    pub has_leader_lock: bool,
 }
