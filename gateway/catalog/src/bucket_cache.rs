@@ -6,21 +6,12 @@ use super::Catalog;
 use super::buckets::to_bucket;
 use super::error::CatalogError;
 use super::model::bucket::Bucket;
+use super::state::Lookup;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-type Lookup = Result<Option<Arc<Bucket>>, CatalogError>;
-
-/// Lets the requests for one bucket share reads of its register.
-#[derive(Default)]
-pub(super) struct SingleFlight {
-    reads_begun: AtomicU64,
-    /// The last read's number and result. Locked during a read.
-    last: tokio::sync::Mutex<Option<(u64, Lookup)>>,
-}
+use std::sync::atomic::Ordering;
 
 impl Catalog {
     /// The cached bucket, however stale.

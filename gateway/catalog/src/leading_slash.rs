@@ -4,51 +4,12 @@
 
 use crate::record::{Record, records};
 use crate::registers::Update;
-use crate::{CacheGeneration, Catalog, CatalogError};
+use crate::{Catalog, CatalogError, LeadingSlash};
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 pub(super) const REGISTER: &str = "store/drops-leading-slash";
-
-/// What a store makes of the key `/a`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LeadingSlash {
-    /// It is another key than `a`, as on AWS.
-    Keep,
-    /// It is another name for `a`.
-    Drop,
-}
-
-impl LeadingSlash {
-    /// Why a store that drops slashes refuses to copy such a key from another store.
-    pub const UNREACHABLE: &str = "The key begins with a slash, which this store drops, so no client could read the object. Rename it at its source, or copy it to a store that was created with --leading-slash keep.";
-}
-
-impl std::fmt::Display for LeadingSlash {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(match self {
-            Self::Keep => "keep",
-            Self::Drop => "drop",
-        })
-    }
-}
-
-impl std::str::FromStr for LeadingSlash {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "keep" => Ok(Self::Keep),
-            "drop" => Ok(Self::Drop),
-            _ => Err("give keep or drop"),
-        }
-    }
-}
-
-/// The rule as a gateway last read it. The store may have been in the making then, so `Keep` expires with the cached access keys.
-pub(super) type CachedRule = parking_lot::Mutex<Option<(LeadingSlash, CacheGeneration)>>;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct SlashRecord {

@@ -57,6 +57,7 @@ mod snapshot_notes;
 mod snapshot_schedule;
 mod snapshot_survey;
 mod snapshots;
+mod state;
 mod strangers;
 mod subscriptions;
 #[allow(clippy::unwrap_used, reason = "test code")]
@@ -90,7 +91,6 @@ pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, read_role_arn};
 pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
-pub use leading_slash::LeadingSlash;
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use model::bucket::{
     Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, RoleState, Sharing, Term,
@@ -100,6 +100,7 @@ pub use model::key::{
     AccessKey, IdentityRef, KeyNotes, KeyTerms, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT,
     Session, SessionRole, iam_arn,
 };
+pub use model::leading_slash::LeadingSlash;
 pub use model::limits::{Quota, RateLimit, SharedLimit};
 pub use model::snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, SnapshotNotes,
@@ -150,24 +151,24 @@ pub struct Catalog {
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
-    without_snapshots: Arc<snapshot_survey::WithoutSnapshots>,
+    without_snapshots: Arc<state::WithoutSnapshots>,
     /// The bucket that each generated alias belongs to.
     aliased_names: Arc<Cache<BucketName, BucketName>>,
-    bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
+    bucket_reads: Arc<Cache<BucketName, Arc<state::SingleFlight>>>,
     /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
-    unfinal: Arc<snapshot_finality::FinalityQueue>,
+    unfinal: Arc<state::FinalityQueue>,
     keys: Arc<KeyCache>,
-    last_digest: Arc<poll::LastDigest>,
+    last_digest: Arc<state::LastDigest>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
     strangers: Arc<UnknownKeyLimiter>,
     import_updates: tokio::sync::watch::Sender<()>,
     clone_started: Arc<tokio::sync::Notify>,
     /// See [`Catalog::pinned_to`].
-    pin: Option<Arc<identities::PinnedName>>,
+    pin: Option<Arc<state::PinnedName>>,
     region: Arc<str>,
-    leading_slash: Arc<leading_slash::CachedRule>,
+    leading_slash: Arc<state::CachedRule>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
 }

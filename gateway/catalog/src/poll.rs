@@ -10,9 +10,6 @@ use tokio::time::{Instant, sleep};
 /// Jobs that wake within this time share one digest.
 const GATHER_FOR: Duration = Duration::from_millis(5);
 
-/// The last digest, and when it was asked for.
-pub(super) type LastDigest = tokio::sync::Mutex<Option<(Instant, Option<CatalogDigest>)>>;
-
 /// What one query of a job has last found.
 pub struct CachedPoll<T>(Mutex<Option<(CatalogDigest, T)>>);
 

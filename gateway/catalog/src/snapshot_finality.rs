@@ -7,38 +7,15 @@ use crate::record::BucketRecord;
 use crate::{Bucket, Catalog, CatalogError, SnapshotError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use parking_lot::Mutex;
 use ringfort_jobs::report;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
-use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::Notify;
 
 const BUCKETS_AT_ONCE: usize = 4;
 /// The pause after a pass. It doubles while a bucket fails, as it does while a node is down.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
-
-/// The buckets in which this gateway has seen a snapshot that is not final.
-#[derive(Default)]
-pub(super) struct FinalityQueue {
-    names: Mutex<BTreeSet<BucketName>>,
-    added: Notify,
-}
-
-impl FinalityQueue {
-    pub(super) fn notice(&self, bucket: &Bucket) {
-        if !bucket.snapshots.are_final() {
-            self.add(&bucket.name);
-        }
-    }
-
-    pub(super) fn add(&self, name: &BucketName) {
-        self.names.lock().insert(name.clone());
-        self.added.notify_one();
-    }
-}
 
 impl Catalog {
     /// Makes the snapshots that this value of the bucket has final.

@@ -2,20 +2,12 @@
 
 use crate::bucket_register::{PREFIX, bucket_name};
 use crate::registers::READS_AT_ONCE;
+use crate::state::RegisterState;
 use crate::{Bucket, Catalog, CatalogError, Snapshots};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use parking_lot::Mutex;
-use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::Era;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// A state of a bucket's register. The era counts, because the first read after a recovery may add a hold.
-type RegisterState = (String, Ballot, Era);
-
-/// The states in which buckets were found to have nothing to do with snapshots.
-pub(super) type WithoutSnapshots = Mutex<BTreeSet<RegisterState>>;
 
 impl Catalog {
     /// The buckets that have snapshots, a schedule or a recovery's hold, or that follow the paired site, read fresh.

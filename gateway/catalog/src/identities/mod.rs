@@ -48,5 +48,4 @@ pub use rules::{
 };
 pub use status::mark_disabled;
 
-pub(super) use pin::PinnedName;
 pub(super) use store::Entity;

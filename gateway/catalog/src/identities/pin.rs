@@ -6,13 +6,8 @@
 use super::record::{Identified, Identity, IdentityKind, ManagedPolicy};
 use super::store::{POLICY, register};
 use crate::Catalog;
+use crate::state::PinnedName;
 use std::sync::Arc;
-
-/// The id that a register must hold.
-pub(crate) struct PinnedName {
-    register: String,
-    id: String,
-}
 
 impl Catalog {
     /// A catalog in which this identity's name means no other. Reading or changing a successor fails with `NoSuchEntity`.

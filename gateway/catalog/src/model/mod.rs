@@ -3,5 +3,6 @@
 pub(crate) mod bucket;
 pub(crate) mod feed;
 pub(crate) mod key;
+pub(crate) mod leading_slash;
 pub(crate) mod limits;
 pub(crate) mod snapshots;
