@@ -1,81 +1,26 @@
 //! Authenticates requests: programs send a bearer token, browsers a session cookie.
 
+pub(crate) mod checks;
 mod cookie;
 pub(crate) mod oidc;
 pub(crate) mod rule;
 pub(crate) mod session;
-pub(crate) mod session_payload;
 pub(crate) mod sign_in;
-pub(crate) mod token;
 
-use crate::AdminState;
 use crate::caller::{Caller, Client};
 use crate::error::ApiError;
-use axum::http::StatusCode;
-use ringfort_access::sts;
-use ringfort_catalog::AccessKey;
-use std::sync::Arc;
-use subtle::ConstantTimeEq as _;
-
-/// A page of another origin can send this header only after a CORS preflight, which the admin API never grants.
-pub(crate) const CSRF_HEADER: &str = "x-ringfort-request";
+use crate::{AdminState, admin_token};
 
 pub(crate) async fn authenticate(state: &AdminState, client: Client) -> Result<Caller, ApiError> {
-    let Some(bearer) = token::bearer(&client.headers) else {
+    let Some(bearer) = admin_token::bearer(&client.headers) else {
         return session::resume(state, client).await;
     };
     if state.access.accepts(bearer) {
         return Ok(Caller::with_token(state, client));
     }
     let (id, secret) = bearer.split_once(':').ok_or_else(ApiError::unauthorised)?;
-    let key = verify_key(state, id, secret)
+    let key = checks::verify_key(state, id, secret)
         .await?
         .ok_or_else(ApiError::unauthorised)?;
     Caller::with_key(state, client, key)
-}
-
-/// Refuses a request that another origin made a browser send. `SameSite` is not enough: the S3 port, where anybody's HTML may run,
-/// is the same site.
-pub(crate) fn check_same_origin(client: &Client) -> Result<(), ApiError> {
-    let site = client.headers.get("sec-fetch-site");
-    let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
-    let is_unmarked = !client.method.is_safe() && !client.headers.contains_key(CSRF_HEADER);
-    if is_foreign || is_unmarked {
-        return Err(ApiError::new(
-            StatusCode::FORBIDDEN,
-            "CrossSite",
-            "a session works only from the console's own origin, and changes need the header X-Ringfort-Request",
-        ));
-    }
-    Ok(())
-}
-
-/// The access key, if it is valid and has this secret.
-async fn verify_key(
-    state: &AdminState,
-    id: &str,
-    secret: &str,
-) -> Result<Option<Arc<AccessKey>>, ApiError> {
-    let key = find_key(state, id, None).await?;
-    Ok(key.filter(|key| {
-        token::hash_token(&key.secret)
-            .ct_eq(&token::hash_token(secret))
-            .into()
-    }))
-}
-
-/// The access key or the temporary credentials, if S3 would accept them now.
-async fn find_key(
-    state: &AdminState,
-    id: &str,
-    sts_token: Option<&str>,
-) -> Result<Option<Arc<AccessKey>>, ApiError> {
-    match sts::signer(&state.identities, id, sts_token).await {
-        Ok(key) => Ok(Some(key)),
-        Err(error) if error.status() < 500 => Ok(None),
-        Err(error) => Err(ApiError::unavailable(format!(
-            "the cluster cannot look up access keys now ({}): the admin token still works",
-            error.code.as_str()
-        ))),
-    }
 }

@@ -1,8 +1,8 @@
 //! Where a request comes from, who sent it, and which rights they have.
 
 use crate::AdminState;
-use crate::auth::session_payload::Session;
 use crate::error::ApiError;
+use crate::session_payload::Session;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
@@ -10,7 +10,7 @@ use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::audit::{AuditEvent, AuditLog};
-use ringfort_catalog::{AccessKey, Role, SharedLimit};
+use ringfort_catalog::{AccessKey, KeyTerms, RateLimit, Role, SharedLimit};
 use ringfort_policy::{Request, account_id};
 use ringfort_s3::origin::{Origin, Peer};
 use ringfort_s3::sigv4::SignatureInfo;
@@ -250,4 +250,23 @@ impl Caller {
             ..AuditEvent::default()
         });
     }
+}
+
+/// Stands for the admin token, which could create such a key anyway. No stored key can have this id, so it is valid only on a
+/// connection from [`crate::ConnectS3`].
+pub(crate) fn token_key(account: Option<&str>) -> Arc<AccessKey> {
+    Arc::new(AccessKey {
+        id: "admin@token".to_owned(),
+        secret: "in-memory".to_owned(),
+        name: String::new(),
+        owner: account.unwrap_or(DEFAULT_ACCOUNT).to_owned(),
+        role: Role::Admin,
+        buckets: None,
+        created_ms: 0,
+        rate_limit: RateLimit::default(),
+        account_limit: RateLimit::default(),
+        terms: KeyTerms::default(),
+        principal: None,
+        session: None,
+    })
 }

@@ -1,8 +1,9 @@
 //! The middleware around every route, from the outside in.
 
 use crate::AdminState;
+use crate::auth::authenticate;
+use crate::auth::checks::check_same_origin;
 use crate::auth::rule::Rule;
-use crate::auth::{authenticate, check_same_origin};
 use crate::caller::{Caller, Client};
 use crate::error::ApiError;
 use axum::extract::rejection::RawPathParamsRejection;

@@ -4,6 +4,7 @@
 //! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
 //! alongside these routes.
 
+mod admin_token;
 mod audit;
 mod auth;
 mod backup;
@@ -48,6 +49,7 @@ mod routes;
 mod s3;
 mod scrub;
 mod search;
+mod session_payload;
 mod setup;
 mod site;
 mod snapshots;
@@ -61,7 +63,7 @@ mod trace;
 mod traffic;
 mod verify;
 
-pub use auth::token::{AdminAccess, hash_token};
+pub use admin_token::{AdminAccess, hash_token};
 pub use health_sampler::HealthSampler;
 pub use layout::{ChangeLayout, by_the_control_set};
 pub use recovery::Recover;

@@ -1,6 +1,6 @@
 //! The API's descriptions of itself, generated from the tables that route requests.
 
-use crate::auth::CSRF_HEADER;
+use crate::auth::checks::CSRF_HEADER;
 use crate::auth::rule::Rule;
 use crate::caller::Caller;
 use crate::error::ApiError;

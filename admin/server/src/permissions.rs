@@ -1,8 +1,7 @@
 //! What the caller may do, so that a client offers nothing else. These answers grant nothing: each request is still checked.
 
-use crate::caller::Caller;
+use crate::caller::{Caller, token_key};
 use crate::error::ApiError;
-use crate::s3::token_key;
 use crate::{AdminState, bucket_lookup, policy};
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_access::authorization::{Permission, RequestFacts};

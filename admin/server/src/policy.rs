@@ -1,9 +1,8 @@
 //! Explains who may do what with a bucket. Changes nothing and reads no object.
 
 use crate::AdminState;
-use crate::caller::Caller;
+use crate::caller::{Caller, token_key};
 use crate::error::ApiError;
-use crate::s3::token_key;
 use axum::http::HeaderMap;
 use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
 use ringfort_access::authorization::{

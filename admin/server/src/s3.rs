@@ -4,8 +4,7 @@ pub(crate) mod proxy;
 pub(crate) mod share;
 mod signer;
 
-use crate::caller::DEFAULT_ACCOUNT;
-use ringfort_catalog::{AccessKey, KeyTerms, RateLimit, Role};
+use ringfort_catalog::AccessKey;
 use ringfort_s3::origin::Peer;
 use std::sync::Arc;
 use tokio::io::DuplexStream;
@@ -23,23 +22,4 @@ pub struct S3Backend {
     pub port: Option<u16>,
     /// Where clients reach S3, if the operator said so.
     pub public_url: Option<Arc<str>>,
-}
-
-/// Stands for the admin token, which could create such a key anyway. No stored key can have this id, so it is valid only on a
-/// connection from [`ConnectS3`].
-pub(crate) fn token_key(account: Option<&str>) -> Arc<AccessKey> {
-    Arc::new(AccessKey {
-        id: "admin@token".to_owned(),
-        secret: "in-memory".to_owned(),
-        name: String::new(),
-        owner: account.unwrap_or(DEFAULT_ACCOUNT).to_owned(),
-        role: Role::Admin,
-        buckets: None,
-        created_ms: 0,
-        rate_limit: RateLimit::default(),
-        account_limit: RateLimit::default(),
-        terms: KeyTerms::default(),
-        principal: None,
-        session: None,
-    })
 }

@@ -1,11 +1,11 @@
 //! Sign-in with OpenID Connect. A cookie ties the flow to the browser that started it, so any process can finish it.
 
+use super::checks::find_key;
 use super::cookie::{Cookie, SealingKey, SetCookie};
-use super::find_key;
-use super::session_payload::Credential;
 use crate::AdminState;
 use crate::caller::Client;
 use crate::error::{ApiError, JsonBody};
+use crate::session_payload::Credential;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header::ORIGIN;

@@ -1,12 +1,12 @@
 //! Browser sessions. The cookie carries the whole session, so every process accepts it. Each request checks the credentials behind
 //! it again, so the session ends with them.
 
+use super::checks::{check_same_origin, find_key};
 use super::cookie::{Cookie, SealingKey, SetCookie};
-use super::session_payload::{Credential, Session};
-use super::{check_same_origin, find_key};
 use crate::AdminState;
 use crate::caller::{Caller, Client};
 use crate::error::ApiError;
+use crate::session_payload::{Credential, Session};
 use ringfort_catalog::AccessKey;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! Signing in and out.
 
+use super::checks::verify_key;
+use super::oidc;
 use super::session;
-use super::session_payload::Credential;
-use super::{oidc, verify_key};
 use crate::AdminState;
 use crate::caller::{Caller, Client, DEFAULT_ACCOUNT};
 use crate::error::{ApiError, JsonBody};
+use crate::session_payload::Credential;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

@@ -2,8 +2,7 @@
 //! log therefore treat it like any other.
 
 use super::signer::{Mode, encode, object_path, sign_request};
-use super::token_key;
-use crate::caller::{Caller, DEFAULT_ACCOUNT};
+use crate::caller::{Caller, DEFAULT_ACCOUNT, token_key};
 use crate::error::ApiError;
 use crate::{AdminState, bucket_lookup};
 use axum::body::{Body, Bytes};

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Session {
-    pub(super) id: [u8; 16],
+    pub(crate) id: [u8; 16],
     pub(crate) expires_ms: u64,
-    pub(super) credential: Credential,
+    pub(crate) credential: Credential,
 }
 
 #[cfg(test)]
@@ -14,7 +14,7 @@ ringfort_pins::pin!("cookie-session", types: [Session]);
 
 /// Proves knowledge of a secret, so that the sealing key alone cannot forge a session.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Credential {
+pub(crate) enum Credential {
     AdminToken(String),
     Key {
         id: String,

@@ -24,7 +24,7 @@ pub struct AdminAccess {
 }
 
 impl AdminAccess {
-    pub(super) fn accepts(&self, token: &str) -> bool {
+    pub(crate) fn accepts(&self, token: &str) -> bool {
         let is_the_token = |token: &str| bool::from(hash_token(token).ct_eq(&self.token_hash));
         // Env files leave quotes around a value. A client cannot drop them, because older releases stored them with the token.
         let unquoted = ['"', '\'']
@@ -40,7 +40,7 @@ impl AdminAccess {
 }
 
 /// The bearer token. Two headers count as none, so that nobody has to guess which one applies.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let value = values.next().filter(|_| values.next().is_none())?;
     let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
