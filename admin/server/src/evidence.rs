@@ -5,5 +5,4 @@ mod bad_disks;
 pub(crate) mod deadline;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
-pub(crate) mod report;
 pub(crate) mod status;

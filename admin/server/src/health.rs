@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, evidence};
+use crate::{AdminState, evidence, health_evidence};
 use axum::extract::Extension;
 use ringfort_admin_api::doctor::report;
 use ringfort_admin_api::health::{Diagnosis, GetDiagnosis, GetOverview, Overview, REPORT_TIMEOUT};
@@ -28,7 +28,7 @@ pub(crate) async fn doctor(
     _: GetDiagnosis,
 ) -> Result<Diagnosis, ApiError> {
     let foreign = foreign.as_ref().map(|calls| &*calls.0);
-    let mut status = evidence::report::gather(&state, foreign, Freshness::Now).await;
+    let mut status = health_evidence::gather(&state, foreign, Freshness::Now).await;
     crate::damage::add_names(&state, &caller, &mut status).await;
     Ok(report(&status))
 }
@@ -40,7 +40,7 @@ pub(crate) async fn overview(
 ) -> Result<Overview, ApiError> {
     let foreign = foreign.as_ref().map(|calls| &*calls.0);
     let deadline = tokio::time::Instant::now() + REPORT_TIMEOUT;
-    let (mut status, is_complete) = evidence::report::gather_until(&state, foreign, deadline).await;
+    let (mut status, is_complete) = health_evidence::gather_until(&state, foreign, deadline).await;
     crate::damage::add_names(&state, &caller, &mut status).await;
     let report = is_complete.then(|| report(&status));
     Ok(Overview { status, report })

@@ -2,7 +2,7 @@
 //! most one in a period, and none while nobody asks.
 
 use crate::AdminState;
-use crate::evidence::report::gather;
+use crate::health_evidence::gather;
 use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed, report};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_kms::Freshness;

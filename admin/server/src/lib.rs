@@ -23,6 +23,7 @@ mod failover;
 mod feed;
 mod handler;
 mod health;
+mod health_evidence;
 mod health_sampler;
 mod identities;
 mod import;

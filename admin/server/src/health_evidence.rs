@@ -1,7 +1,7 @@
 //! All the evidence for the health report.
 
-use super::{jobs, status};
 use crate::AdminState;
+use crate::evidence::{jobs, status};
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_kms::Freshness;
 use ringfort_wire::foreign::ForeignCalls;
