@@ -2,11 +2,11 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, tiers};
+use crate::{AdminState, ChangeLayout, tiers};
 use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, nodes_out, short_id};
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
-use ringfort_ring::change::{LayoutChange, apply};
+use ringfort_ring::change::apply;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::plan::preview_in;
@@ -16,16 +16,12 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     NodeHealthRequest, NodeStatusReply, PartitionSizesRequest, disk_reports,
 };
-use ringfort_wire::transport::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a process waits to see a change that it has requested.
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
-
-/// Submits a change to whoever decides the layout. Returns the version that contains it, or why it failed.
-pub type ChangeLayout = Arc<dyn Fn(LayoutChange) -> BoxFuture<Result<u64, String>> + Send + Sync>;
 
 /// Submits changes to the control set, from any process.
 #[must_use]

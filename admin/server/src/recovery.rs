@@ -1,29 +1,15 @@
 //! Gives up lost data for good. The implementation is passed in: only a storage node can do it.
 
-use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::{AdminState, Recover};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use ringfort_admin_api::recovery::{
     GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
-    RecoveryRequest,
 };
 use ringfort_wire::task::spawn_boxed;
-use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
-
-/// Gives up lost data, on a surviving node.
-pub trait Recover: Send + Sync {
-    /// What the recovery would do, or why that cannot be determined.
-    fn plan(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>>;
-    /// Performs a recovery that has been confirmed, or returns why it cannot.
-    fn carry_out(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>>;
-    /// What was given up before.
-    fn history(&self) -> RecoveryHistory;
-    /// The cluster's id, which an operator must give to confirm a recovery.
-    fn cluster_id(&self) -> String;
-}
 
 /// The process's [`Recover`].
 pub(crate) struct Recoverer(Arc<dyn Recover>);

@@ -1,32 +1,11 @@
 //! Join tokens. The control members, which hold the cluster's authority, create and revoke them.
 
-use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use ringfort_admin_api::message::{
-    CreatedToken, Deleted, PostToken, PostTokenRevocation, TokenRole,
-};
+use crate::{AdminState, JoinTokens};
+use ringfort_admin_api::message::{CreatedToken, Deleted, PostToken, PostTokenRevocation};
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::transport::BoxFuture;
-use std::sync::Arc;
 use std::time::Duration;
-
-/// Creates a token, optionally with a lifetime and a node to replace, or returns why it cannot. Blocks on the disk.
-pub type IssueToken = Arc<
-    dyn Fn(TokenRole, Option<Duration>, Option<String>) -> Result<String, String> + Send + Sync,
->;
-
-/// Revokes a token, or returns why it cannot.
-pub type RevokeJoinToken = Arc<dyn Fn(String) -> BoxFuture<Result<(), String>> + Send + Sync>;
-
-/// How a process manages join tokens.
-#[derive(Clone)]
-pub struct JoinTokens {
-    /// Creates one.
-    pub issue: IssueToken,
-    /// Revokes one.
-    pub revoke: RevokeJoinToken,
-}
 
 fn refusal(message: String) -> ApiError {
     ApiError::conflict("NoToken", message)

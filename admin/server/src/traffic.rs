@@ -1,10 +1,9 @@
 //! The whole cluster's recent S3 traffic, for graphs, and for background work to yield to.
 
-use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::{AdminState, TrafficReporter};
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use ringfort_admin_api::endpoints;
 use ringfort_coordinator::{Coordinator, metrics};
 use ringfort_ring::id::NodeId;
@@ -49,10 +48,6 @@ struct TrafficSample {
     latency_p50_ms: Option<f64>,
     latency_p99_ms: Option<f64>,
 }
-
-/// Keeps a process's traffic, and reports it to the nodes.
-#[derive(Clone, Default)]
-pub struct TrafficReporter(Arc<Mutex<TrafficHistory>>);
 
 impl TrafficReporter {
     /// Runs forever. `take` returns what was counted since its last call. An idle process sends nothing.
