@@ -3,9 +3,7 @@
 //!
 //! Every header listed is understood or refused, never ignored. The comparison happens in `payload`.
 
-use super::checksum::{
-    ChecksumAlgorithm, ChecksumType, ChecksumValue, MultipartChecksum, unsupported_type,
-};
+use super::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue, unsupported_type};
 use super::error::{ErrorCode, S3Error};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -133,47 +131,6 @@ pub fn multipart_checksum_type(headers: &HeaderMap) -> Result<Option<ChecksumTyp
         .transpose()
 }
 
-/// The checksum that CompleteMultipartUpload says its object has.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectChecksum {
-    /// The value.
-    pub value: ChecksumValue,
-    /// How many parts a composite value says it is made of; it may leave that out.
-    pub parts: Option<usize>,
-}
-
-impl ObjectChecksum {
-    /// Whether the object has this checksum.
-    #[must_use]
-    pub fn matches(&self, computed: &MultipartChecksum) -> bool {
-        let parts_match = match self.parts {
-            None => true,
-            Some(parts) => {
-                computed.checksum_type == ChecksumType::Composite && parts == computed.parts
-            }
-        };
-        parts_match && self.value == computed.value
-    }
-}
-
-/// The one `x-amz-checksum-<algorithm>` header of CompleteMultipartUpload, which describes the whole object.
-///
-/// # Errors
-/// `InvalidRequest` for a malformed, unknown or second checksum.
-pub fn object_checksum(headers: &HeaderMap) -> Result<Option<ObjectChecksum>, S3Error> {
-    only_checksum(headers, |algorithm, text| {
-        let (value, parts) = match text.rsplit_once('-') {
-            Some((value, parts)) if parts.bytes().all(|b| b.is_ascii_digit()) => {
-                (value, Some(parts.parse().ok()?))
-            }
-            Some(_) => return None,
-            None => (text, None),
-        };
-        let value = ChecksumValue::parse(algorithm, value)?;
-        Some(ObjectChecksum { value, parts })
-    })
-}
-
 /// `Content-MD5`, decoded.
 fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, S3Error> {
     let mut values = headers.get_all(CONTENT_MD5).iter();
@@ -196,14 +153,6 @@ fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, S3Error> {
 
 /// The one `x-amz-checksum-<algorithm>` header of a body.
 fn declared(headers: &HeaderMap) -> Result<Option<ChecksumValue>, S3Error> {
-    only_checksum(headers, ChecksumValue::parse)
-}
-
-/// The one `x-amz-checksum-<algorithm>` header, read by `read`.
-fn only_checksum<T>(
-    headers: &HeaderMap,
-    read: impl Fn(ChecksumAlgorithm, &str) -> Option<T>,
-) -> Result<Option<T>, S3Error> {
     let mut only = None;
     for (name, value) in headers {
         let name = name.as_str();
@@ -211,7 +160,7 @@ fn only_checksum<T>(
             continue;
         }
         let value = ChecksumAlgorithm::from_header_name(name)
-            .and_then(|algorithm| read(algorithm, value.to_str().ok()?))
+            .and_then(|algorithm| ChecksumValue::parse(algorithm, value.to_str().ok()?))
             .ok_or_else(|| invalid_value(name))?;
         if only.replace(value).is_some() {
             return Err(several());

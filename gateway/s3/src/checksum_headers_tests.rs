@@ -150,44 +150,6 @@ fn only_checksums_may_be_announced_as_trailers() {
 }
 
 #[test]
-fn an_objects_checksum_may_count_its_parts() {
-    let computed = MultipartChecksum {
-        value: ChecksumValue::parse(ChecksumAlgorithm::Crc32, "y/Q5Jg==").unwrap(),
-        checksum_type: ChecksumType::Composite,
-        parts: 3,
-    };
-    let check = |value: &str| object_checksum(&headers(&[("x-amz-checksum-crc32", value)]));
-    assert!(check("y/Q5Jg==").unwrap().unwrap().matches(&computed));
-    assert!(
-        check(&computed.to_string())
-            .unwrap()
-            .unwrap()
-            .matches(&computed)
-    );
-    assert!(!check("y/Q5Jg==-2").unwrap().unwrap().matches(&computed));
-    assert!(!check("AAAAAA==-3").unwrap().unwrap().matches(&computed));
-    let whole = MultipartChecksum {
-        checksum_type: ChecksumType::FullObject,
-        ..computed
-    };
-    assert!(!check("y/Q5Jg==-3").unwrap().unwrap().matches(&whole));
-    for bad in [
-        "",
-        "y/Q5Jg==-",
-        "y/Q5Jg==-x",
-        "-3",
-        "y/Q5Jg==-99999999999999999999",
-    ] {
-        assert_eq!(
-            check(bad).unwrap_err().code,
-            ErrorCode::InvalidRequest,
-            "{bad}"
-        );
-    }
-    assert_eq!(object_checksum(&HeaderMap::new()).unwrap(), None);
-}
-
-#[test]
 fn a_multipart_upload_settles_algorithm_and_type() {
     let check = |lines: &[(&'static str, &str)]| multipart_checksum(&headers(lines));
     assert_eq!(check(&[]).unwrap(), None);

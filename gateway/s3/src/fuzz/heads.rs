@@ -169,7 +169,6 @@ fn fuzz_headers() {
             unsupported::refuse_unsupported_headers(crate::operation::Operation::PutObject, sent);
         headers::ObjectHeaders::from_request(sent)?;
         headers::MetadataDirective::from_headers(sent)?;
-        checksum_headers::object_checksum(sent)?;
         checksum_headers::RequestChecksums::parse(sent)?;
         checksum_headers::multipart_checksum(sent)?;
         tags::from_headers(sent)?;
