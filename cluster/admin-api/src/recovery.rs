@@ -1,6 +1,6 @@
 //! Permanently giving up what is lost: the plan and its execution.
 
-use crate::change::{node_named, what_named};
+use crate::change::resolve::{node_named, what_named};
 use crate::endpoints;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
