@@ -68,16 +68,9 @@ mod verify;
 pub use admin_token::{AdminAccess, hash_token};
 pub use health_sampler::HealthSampler;
 pub use layout::by_the_control_set;
+pub use routes::router;
 pub use s3::share::parse_endpoint;
 pub use state::{
     AdminState, ChangeLayout, ConnectS3, IssueToken, JoinTokens, Recover, RevokeJoinToken,
     S3Backend, TrafficReporter,
 };
-
-use axum::Router;
-
-/// The admin API and the console. The listener adds a [`ringfort_s3::origin::Peer`] to each request's extensions. A storage node
-/// also adds its [`ringfort_wire::foreign::ForeignCalls`], for `doctor`.
-pub fn router(state: AdminState) -> Router {
-    routes::table().into_router(state).merge(console::router())
-}

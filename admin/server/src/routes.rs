@@ -7,6 +7,7 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::*;
+use axum::Router;
 use ringfort_admin_api::rights::Right;
 use utoipa_axum::routes;
 
@@ -181,4 +182,10 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), recovery::history)
         .add(Operator(Right::Recover), recovery::plan)
         .add(Operator(Right::Recover), recovery::carry_out)
+}
+
+/// The admin API and the console. The listener adds a [`ringfort_s3::origin::Peer`] to each request's extensions. A storage node
+/// also adds its [`ringfort_wire::foreign::ForeignCalls`], for `doctor`.
+pub fn router(state: AdminState) -> Router {
+    table().into_router(state).merge(console::router())
 }
