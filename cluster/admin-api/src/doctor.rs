@@ -37,10 +37,10 @@ pub use serving::with_own_clock;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};
-use crate::failure::FailureCause;
 use crate::finding::FindingCode;
 use crate::health::{Cause, Diagnosis, Finding};
 use crate::message::ClusterStatus;
+use ringfort_wire::cause::FailureCause;
 
 /// Who looks for findings.
 const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
@@ -141,10 +141,12 @@ impl Finding {
     }
 
     /// Makes it a consequence of a lost quorum or a full disk, if that is why its job has failed.
-    fn failing_with(self, cause: FailureCause) -> Self {
+    fn failing_with(self, cause: Option<FailureCause>) -> Self {
         match cause {
-            FailureCause::NoQuorum => self.caused_by(FindingCode::PartitionsWithoutQuorum, ""),
-            FailureCause::DisksFull => self.caused_by(FindingCode::DiskFull, ""),
+            Some(FailureCause::NoQuorum) => {
+                self.caused_by(FindingCode::PartitionsWithoutQuorum, "")
+            }
+            Some(FailureCause::DisksFull) => self.caused_by(FindingCode::DiskFull, ""),
             _ => self,
         }
     }

@@ -18,7 +18,6 @@ pub mod damage;
 pub mod doctor;
 pub mod endpoint;
 pub mod failover;
-mod failure;
 pub mod feed;
 pub mod figures;
 pub mod finding;

@@ -6,7 +6,7 @@ mod check;
 pub use backlog::Backlog;
 pub use check::{
     Arrival, CheckCopies, CheckedCopies, CopyEvidence, CopyFaults, LAG_MAX_MS, LinkProblem,
-    PostCopyCheck, UNVERSIONED,
+    PostCopyCheck,
 };
 
 use crate::client::REMOTE_TIMEOUT;

@@ -2,6 +2,7 @@
 
 use crate::health::JobHealth;
 use parking_lot::Mutex;
+use ringfort_wire::cause::FailureCause;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -68,14 +69,11 @@ impl ItemTracker {
             .filter(|it| now - *it >= HANGS_AFTER)?;
         Some(Stall {
             since,
-            cause: HANGS.to_owned(),
+            cause: FailureCause::Hang.to_string(),
             seen: now,
         })
     }
 }
-
-/// The cause of a stall without an error.
-pub const HANGS: &str = "its current step neither moves data nor fails";
 
 /// Shows that a long step still moves data. It can go to another task, as the body of a request does.
 #[derive(Clone, Debug)]

@@ -2,9 +2,6 @@
 
 use std::fmt;
 
-/// How the error of a subscription begins. Its bucket follows, because its name has only the id of the log.
-pub const UNDELIVERED: &str = "cannot deliver events of";
-
 /// What a shared job works on. A link is `BUCKET/REMOTE/BUCKET`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemName<'a> {

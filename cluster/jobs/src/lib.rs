@@ -24,8 +24,8 @@ mod wake;
 
 pub use backoff::Backoff;
 pub use holder::{LeaseHolder, Renew};
-pub use item::{HANGS, Heartbeat};
-pub use item_name::{ItemName, UNDELIVERED};
+pub use item::Heartbeat;
+pub use item_name::ItemName;
 pub use lease::{Lease, LeaseTerms};
 pub use outcome::{Interrupted, Step};
 pub use rate_limiter::{Clients, RateLimiter};

@@ -190,8 +190,9 @@ impl<J: SharedJob> Scheduler<'_, J> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{HANGS, Heartbeat, JobRunner};
+    use crate::{Heartbeat, JobRunner};
     use parking_lot::Mutex;
+    use ringfort_wire::cause::FailureCause;
     use ringfort_wire::message::{JobState, JobStatus};
     use tokio::sync::watch;
     use tokio::time::sleep;
@@ -285,6 +286,9 @@ mod tests {
         let (_, statuses) = fail_for(570 + 74 * 60).await;
         assert_eq!(statuses.len(), 1);
         let (_, statuses) = fail_for(570 + 76 * 60).await;
-        assert_eq!(statuses[1].last_error.as_ref().unwrap().0, HANGS);
+        assert_eq!(
+            FailureCause::of(&statuses[1].last_error.as_ref().unwrap().0),
+            Some(FailureCause::Hang)
+        );
     }
 }

@@ -2,11 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How a missing quorum reads. Jobs store their errors as text, and the health report finds their cause by these words.
-pub const NO_QUORUM: &str = "not enough replicas";
-/// The same for a write that found no room.
-pub const DISKS_FULL: &str = "the disks are full";
-
 /// A request failed on a node, for a reason other than the register's rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code:?}: {message}")]

@@ -2,6 +2,7 @@
 //!
 //! The evidence comes from failed handshakes, so it is not authenticated: it never changes what a running cluster does.
 
+use crate::cause::FailureCause::AnotherCluster;
 use crate::tls::ALPN;
 use parking_lot::Mutex;
 use rustls::{AlertDescription, CertificateError};
@@ -12,9 +13,6 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-
-/// Part of the error of a call that reached another cluster.
-pub const ANOTHER_CLUSTER: &str = "a process of another cluster answers at this address";
 
 /// Members call a node that they miss about once a second, so a longer pause ends a series of calls.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -64,7 +62,7 @@ impl ForeignCalls {
 /// Names the cause if a caller's handshake failed because another cluster answered.
 pub(crate) fn explain(error: io::Error) -> io::Error {
     if tls_error(&error) == Some(&CertificateError::UnknownIssuer.into()) {
-        return io::Error::new(error.kind(), format!("{ANOTHER_CLUSTER} ({error})"));
+        return io::Error::new(error.kind(), format!("{AnotherCluster} ({error})"));
     }
     error
 }

@@ -3,6 +3,7 @@
 pub mod authority;
 pub mod blocking;
 pub mod buffers;
+pub mod cause;
 pub mod client;
 pub mod crc;
 pub mod environment;

@@ -77,7 +77,7 @@ pub enum Obstacle {
     Busy,
     #[error("concurrent writes kept winning")]
     Contention,
-    #[error("{}", crate::error::DISKS_FULL)]
+    #[error("{}", crate::cause::FailureCause::DisksFull)]
     DisksFull,
     #[error("this gateway's clock is ahead of the storage nodes' clocks")]
     ClockAhead,

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, Register, StuckEvent};
 use ringfort_jobs::{
     Backoff, Interrupted, ItemName, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step,
-    UNDELIVERED,
 };
 use ringfort_types::event::KeyEvent;
+use ringfort_wire::cause::FailureCause::Undelivered;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -352,7 +352,7 @@ impl HeldSubscription<'_> {
         let _is_paused = acquire(self.holder, &self.progress);
         let bucket = self.owner.bucket.name.as_str();
         Err(Interrupted::Failed(format!(
-            "{UNDELIVERED} {bucket}: {why}"
+            "{Undelivered} {bucket}: {why}"
         )))
     }
 

@@ -1,11 +1,11 @@
 //! Why replication, or a request about it, has failed.
 
-use ringfort_admin_api::replication::UNVERSIONED;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_jobs::Interrupted;
 use ringfort_remote::RemoteError;
 use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_wire::cause::FailureCause;
 
 /// A failure, as a sentence for an operator. It contains no secret.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum ReplicationError {
     #[error("{0}")]
     NotFound(String),
     /// The destination has lost its versioning.
-    #[error("{UNVERSIONED}")]
+    #[error("{}", FailureCause::Unversioned)]
     Unversioned,
     /// The remote has failed or refused.
     #[error(transparent)]
@@ -94,4 +94,34 @@ const ERROR_CHARS_MAX: usize = 500;
 
 pub(crate) fn shorten(error: &ReplicationError) -> String {
     error.to_string().chars().take(ERROR_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recorded_error_keeps_its_cause() {
+        let refused = |status, code: &str| {
+            ReplicationError::Remote(RemoteError::Refused {
+                status,
+                code: code.to_owned(),
+                message: "x".repeat(ERROR_CHARS_MAX),
+            })
+        };
+        for (error, cause) in [
+            (
+                ReplicationError::Unversioned,
+                Some(FailureCause::Unversioned),
+            ),
+            (
+                refused(404, "NoSuchBucket"),
+                Some(FailureCause::NoSuchBucket),
+            ),
+            (refused(403, "AccessDenied"), None),
+        ] {
+            assert_eq!(FailureCause::of(&shorten(&error)), cause);
+            assert_eq!(error.needs_repair(), cause.is_some());
+        }
+    }
 }

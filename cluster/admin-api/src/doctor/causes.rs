@@ -3,9 +3,9 @@
 //! A finding is a consequence only if it names its cause, or if its row of the table says that it ends with that cause. Damage has
 //! no such rule: it outlasts every other fault, so nothing may hide it.
 
-use crate::failure::FailureCause;
 use crate::finding::{CauseRule, FindingCode, OUTAGES};
 use crate::health::{Cause, Finding};
+use ringfort_wire::cause::FailureCause;
 
 /// Gives each consequence its root cause, and puts it behind that. `findings` come worst first, and a cause takes the place of
 /// its worst consequence.

@@ -2,13 +2,13 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
-use crate::failure::FailureCause;
 use crate::feed::{LAG_SHOWN_MS, SubscriptionInfo};
 use crate::figures::{moment, quoted, span};
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::LAG_MAX_MS;
+use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::Events;
 

@@ -1,17 +1,17 @@
 //! Findings about an address that two clusters claim, as each of them sees it.
 
 use super::problem;
-use crate::failure::FailureCause;
 use crate::figures::quoted;
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
+use ringfort_wire::cause::FailureCause;
 use std::net::IpAddr;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     findings.extend(status.foreign_caller.map(foreign_caller));
     for node in &status.nodes {
-        if node.error.as_deref().map(FailureCause::of) == Some(FailureCause::AnotherCluster) {
+        if node.error.as_deref().and_then(FailureCause::of) == Some(FailureCause::AnotherCluster) {
             let (name, address) = (&node.name, &node.address);
             let (word, listen) = (quoted(name), quoted(address));
             findings.push(problem(

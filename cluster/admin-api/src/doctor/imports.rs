@@ -2,12 +2,12 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
-use crate::failure::FailureCause;
 use crate::figures::quoted;
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::import::{ImportInfo, ImportOutcome, ImportState};
 use crate::message::ClusterStatus;
+use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::Import;
 

@@ -2,7 +2,6 @@
 
 use super::{AUDIT_JOB, LOG_JOB, problem, site};
 use crate::claim::{Claim, ClaimKind};
-use crate::failure::{FailureCause, unavailable_tier, undelivered_bucket};
 use crate::figures::span;
 use crate::finding::FindingCode;
 use crate::health::{Cause, Finding};
@@ -10,6 +9,7 @@ use crate::jobs::{JobInfo, JobList};
 use crate::message::ClusterStatus;
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
+use ringfort_wire::cause::FailureCause;
 
 /// An item without progress.
 struct Stall<'a> {
@@ -54,7 +54,7 @@ impl<'a> Stall<'a> {
                 name.split_once('/').map(|(bucket, to)| link(bucket, to))
             }
             ItemName::Subscription { name, .. } => {
-                let bucket = undelivered_bucket(self.cause)?;
+                let bucket = FailureCause::Undelivered.subject_in(self.cause)?;
                 // Only the target of a link has two parts.
                 Some(match name.split_once('/').filter(|it| it.1.contains('/')) {
                     Some((_, to)) => link(bucket, to),
@@ -65,7 +65,8 @@ impl<'a> Stall<'a> {
             ItemName::Tier(name) => Some(vec![(ClaimKind::Tier, name.to_owned())]),
             ItemName::Import(name) => Some(vec![(ClaimKind::Import, name.to_owned())]),
         });
-        let tier = unavailable_tier(self.cause).map(|it| (ClaimKind::Tier, it.to_owned()));
+        let tier = FailureCause::Tier.subject_in(self.cause);
+        let tier = tier.map(|it| (ClaimKind::Tier, it.to_owned()));
         of_item.into_iter().flatten().chain(tier).collect()
     }
 }
@@ -89,7 +90,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for stall in status.jobs.iter().flat_map(stalls) {
         let (failure, features) = (FailureCause::of(stall.cause), stall.features());
         let remedy = match failure {
-            FailureCause::Hang => format!("Restart {}: the job resumes where it stopped.", stall.process),
+            Some(FailureCause::Hang) => format!("Restart {}: the job resumes where it stopped.", stall.process),
             _ => "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.".to_owned(),
         };
         let about = format!("{} {}", stall.job, stall.item);

@@ -2,13 +2,13 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
-use crate::failure::FailureCause;
 use crate::figures::{moment, quoted, span};
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{CopyEvidence, LAG_MAX_MS, LinkInfo, LinkProblem, LinkState};
 use crate::site::SITE_REMOTE;
+use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 const UNRECORDED: &str = "checks of copies are recorded only from feature level 4 on";
@@ -224,7 +224,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
 mod tests {
     use super::*;
     use crate::claim::ClaimState::{Broken, Confirmed, Unknown};
-    use crate::replication::UNVERSIONED;
+    use ringfort_wire::cause::FailureCause::Unversioned;
 
     type Change = fn(&mut LinkInfo, &mut CopyEvidence);
 
@@ -241,7 +241,7 @@ mod tests {
                 &["replication-check-overdue"],
             ),
             (
-                |_, it| it.error = Some(UNVERSIONED.to_owned()),
+                |_, it| it.error = Some(Unversioned.to_string()),
                 Broken,
                 &["replication-failing"],
             ),

@@ -3,11 +3,11 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::damage::DamageCause;
-use crate::failure::FailureCause;
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::tier::{ScanVerdict, TierInfo, WAITING_MAX};
+use ringfort_wire::cause::FailureCause;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if let Some(why) = status.tiers_error.as_ref().filter(|_| status.is_ready) {

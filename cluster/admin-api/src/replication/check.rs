@@ -3,8 +3,8 @@
 use super::{LinkInfo, LinkState};
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
-use crate::failure::FailureCause;
 use crate::feed::FeedPosition;
+use ringfort_wire::cause::FailureCause;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,8 +14,6 @@ endpoints! {
         body: CheckCopies, response: CheckedCopies, timeout: REMOTE_TIMEOUT;
 }
 
-/// The error of a link whose destination has lost its versioning.
-pub const UNVERSIONED: &str = "versioning is no longer enabled at the destination";
 /// How long a link may lag, or a copy stand still. It is AWS's own goal for replication.
 pub const LAG_MAX_MS: u64 = 15 * 60 * 1_000;
 /// Gateways look for due checks only every few seconds, however short the period is.
@@ -204,7 +202,10 @@ impl LinkInfo {
 
     /// Whether its destination is gone or unversioned.
     pub(super) fn needs_repair(&self) -> bool {
-        self.last_error().map(FailureCause::of) == Some(FailureCause::NoDestination)
+        matches!(
+            self.last_error().and_then(FailureCause::of),
+            Some(FailureCause::NoSuchBucket | FailureCause::Unversioned)
+        )
     }
 
     /// Whether a copy, or the comparison after it, may yet end its faults.

@@ -1,12 +1,12 @@
 //! Why a read or a write fails.
 
-use ringfort_wire::error::{DISKS_FULL, NO_QUORUM};
+use ringfort_wire::cause::FailureCause::{DisksFull, NoQuorum};
 
 /// Why a write failed, or has no known outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Nothing was written: too few replicas answer.
-    #[error("{NO_QUORUM}: {0}")]
+    #[error("{NoQuorum}: {0}")]
     NotEnoughReplicas(String),
     /// Nothing was written: concurrent writes kept winning.
     #[error("nothing was written: concurrent writes kept winning")]
@@ -22,7 +22,7 @@ pub enum WriteError {
     #[error("the bucket has changed")]
     BucketChanged,
     /// Nothing was written: the replicas' disks are full.
-    #[error("{DISKS_FULL}")]
+    #[error("{DisksFull}")]
     Full,
     /// Nothing was written: the write would remove a locked version.
     #[error("the version is locked")]
@@ -36,7 +36,7 @@ pub enum WriteError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Too few replicas answer.
-    #[error("{NO_QUORUM}: {0}")]
+    #[error("{NoQuorum}: {0}")]
     NotEnoughReplicas(String),
     /// The bucket has changed since the request was checked. Look it up again.
     #[error("the bucket has changed")]

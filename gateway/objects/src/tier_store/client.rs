@@ -20,6 +20,7 @@ use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::BodyList;
 use ringfort_types::tier::RemoteName;
+use ringfort_wire::cause::FailureCause::Tier;
 use ringfort_wire::task::boxed;
 use ringfort_wire::timeline::{Timeline, Wait};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -128,8 +129,7 @@ impl TierStores {
     /// A tier to read from. Any definition will do for that, because every byte is verified.
     #[boxed]
     pub async fn readable(&self, name: &str) -> Result<Arc<TierClient>, ReadError> {
-        let unavailable =
-            |why: String| ReadError::TierUnavailable(format!("the tier {name} {why}"));
+        let unavailable = |why: String| ReadError::TierUnavailable(format!("{Tier} {name} {why}"));
         match self.client(name).await {
             Ok(Some(client)) => Ok(client),
             Ok(None) => Err(unavailable(
@@ -301,7 +301,7 @@ impl TierClient {
     fn lifecycle_rule_error(&self, effect: &str) -> ReadError {
         let (tier, bucket) = (self.name(), &self.definition.bucket);
         let why = format!(
-            "the tier {tier}: a lifecycle rule of the remote bucket {bucket} {effect}, which are the only copies: remove that rule"
+            "{Tier} {tier}: a lifecycle rule of the remote bucket {bucket} {effect}, which are the only copies: remove that rule"
         );
         metrics::tier_failed(tier);
         self.health.lock().expiry = Some((Instant::now(), why.clone()));
@@ -381,7 +381,7 @@ impl TierClient {
             return Err(self.damaged(key, "is too short"));
         }
         metrics::tier_failed(tier);
-        let why = format!("the tier {tier}: {error}");
+        let why = format!("{Tier} {tier}: {error}");
         self.health.lock().error = Some(why.clone());
         Err(ReadError::TierUnavailable(why))
     }

@@ -17,7 +17,7 @@ use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::foreign::ANOTHER_CLUSTER;
+use ringfort_wire::cause::FailureCause::AnotherCluster;
 use ringfort_wire::message::DiskLatency;
 use ringfort_wire::message::{PinState, PinStatus};
 
@@ -210,7 +210,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         NotReady => it.is_ready = false,
         AddressOfAnotherCluster => {
-            it.nodes[2].error = Some(format!("unreachable: {ANOTHER_CLUSTER}"))
+            it.nodes[2].error = Some(format!("unreachable: {AnotherCluster}"))
         }
         CalledByAnotherCluster => it.foreign_caller = Some([127, 0, 0, 2].into()),
         ControlWithoutMajority => it.control.answering.truncate(1),
@@ -432,6 +432,11 @@ fn a_recorded_cause_chooses_the_remedy() {
             "replication repair",
         ),
         (ReplicationFailing, "it broke", "remote test"),
+        (
+            ReplicationFailing,
+            "the tier GLACIER: the remote store answered 404 NoSuchBucket: gone",
+            "remote test",
+        ),
     ] {
         let report = report(&with(&[code], error));
         assert!(find(&report, code).remedy.contains(words), "{error}");
