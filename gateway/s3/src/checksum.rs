@@ -8,7 +8,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use crc_fast::CrcAlgorithm;
 use sha2::Digest as _;
-use std::fmt;
 use std::hash::Hasher as _;
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
 
@@ -257,28 +256,6 @@ impl ChecksumValue {
     }
 }
 
-/// The checksum of an object assembled from parts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MultipartChecksum {
-    /// The value, over the parts' values or over all bytes.
-    pub value: ChecksumValue,
-    /// Which of the two.
-    pub checksum_type: ChecksumType,
-    /// How many parts.
-    pub parts: usize,
-}
-
-impl fmt::Display for MultipartChecksum {
-    /// As headers and documents carry it: a composite value says how many parts it is made of.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.value.to_base64())?;
-        match self.checksum_type {
-            ChecksumType::Composite => write!(f, "-{}", self.parts),
-            ChecksumType::FullObject => Ok(()),
-        }
-    }
-}
-
 /// A part's checksum and size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartChecksum {
@@ -296,7 +273,7 @@ pub fn combine(
     algorithm: ChecksumAlgorithm,
     checksum_type: ChecksumType,
     parts: &[PartChecksum],
-) -> Result<MultipartChecksum, S3Error> {
+) -> Result<ChecksumValue, S3Error> {
     if !algorithm.supports(checksum_type) {
         return Err(unsupported_type(algorithm, checksum_type));
     }
@@ -307,7 +284,7 @@ pub fn combine(
             part.value.algorithm.name()
         )));
     }
-    let value = match (checksum_type, algorithm.crc()) {
+    Ok(match (checksum_type, algorithm.crc()) {
         (ChecksumType::FullObject, Some(crc)) => {
             let empty = crc_fast::checksum(crc, b"");
             let whole = parts.iter().fold(empty, |whole, part| {
@@ -323,11 +300,6 @@ pub fn combine(
             }
             hasher.finish()
         }
-    };
-    Ok(MultipartChecksum {
-        value,
-        checksum_type,
-        parts: parts.len(),
     })
 }
 

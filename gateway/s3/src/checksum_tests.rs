@@ -83,7 +83,7 @@ fn only_the_kinds_that_s3_has_are_combined() {
 }
 
 #[test]
-fn a_composite_checksum_goes_over_raw_values_and_counts_parts() {
+fn a_composite_checksum_goes_over_raw_values() {
     let parts: Vec<_> = [&b"one"[..], b"two"]
         .iter()
         .map(|bytes| PartChecksum {
@@ -94,7 +94,7 @@ fn a_composite_checksum_goes_over_raw_values_and_counts_parts() {
     let combined = combine(ChecksumAlgorithm::Sha256, ChecksumType::Composite, &parts).unwrap();
     let raw = [parts[0].value.as_bytes(), parts[1].value.as_bytes()].concat();
     let expected = checksum(ChecksumAlgorithm::Sha256, &raw).to_base64();
-    assert_eq!(combined.to_string(), format!("{expected}-2"));
+    assert_eq!(combined.to_base64(), expected);
 }
 
 proptest! {
@@ -106,7 +106,7 @@ proptest! {
                 .map(|p| PartChecksum { value: checksum(algorithm, p), size: p.len() as u64 })
                 .collect();
             let combined = combine(algorithm, ChecksumType::FullObject, &checksums).unwrap();
-            prop_assert_eq!(combined.to_string(), checksum(algorithm, &parts.concat()).to_base64());
+            prop_assert_eq!(combined.to_base64(), checksum(algorithm, &parts.concat()).to_base64());
         }
     }
 

@@ -206,7 +206,7 @@ impl ForeignObject {
         match &parts[..] {
             [whole] if self.part_count == 0 => whole.value.as_bytes() == expected.value,
             parts => combine(self.algorithm(), to_type(expected.is_composite), parts)
-                .is_ok_and(|combined| combined.value.as_bytes() == expected.value),
+                .is_ok_and(|combined| combined.as_bytes() == expected.value),
         }
     }
 }

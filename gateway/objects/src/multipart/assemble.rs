@@ -177,7 +177,7 @@ fn object_checksum(
     Ok(Some(StoredChecksum {
         algorithm: to_kind(algorithm),
         is_composite: kind == ChecksumType::Composite,
-        value: combined.value.as_bytes().to_vec(),
+        value: combined.as_bytes().to_vec(),
     }))
 }
 
