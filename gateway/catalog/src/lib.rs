@@ -79,15 +79,12 @@ pub use definitions::{
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, Progress, StuckEvent};
 pub use feed_state::FeedOwner;
-pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
-    Identity, IdentityError, IdentityKind, KnownIds, ManagedPolicy, NewIdentity, PolicyVersion,
-    RoleTerms, aws_policies, mark_disabled,
+    DeclaredRole, Identity, IdentityError, IdentityKind, IdentityRights, KEYS_MAX, KnownIds,
+    LINKS_MAX, ManagedPolicy, NewIdentity, POLICIES_MAX, PolicyVersion, PrincipalResolver, QUOTAS,
+    RoleTerms, SessionSeed, aws_policies, count_max, is_name_char, mark_disabled, name_bytes_max,
+    read_role_arn, rules as identity_rules,
 };
-pub use identities::{
-    IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
-};
-pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, read_role_arn};
 pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
