@@ -221,7 +221,8 @@ def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:
 
 
 def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp_path: Path) -> None:
-    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
+    more = ["--allow-sse-c-over-http"]
+    with running_target(tmp_path / "first", more=more) as first, running_target(tmp_path / "second", more=more) as second:
         s3, secret = first.s3(), {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
         s3.create_bucket(Bucket=BUCKET)
         pair(first, second)

@@ -119,10 +119,8 @@ async fn list(
         let saved = earlier.filter(|_| args.fetch.is_some()).map(|all| {
             let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());
             let keys = all[start..].chunk_by(|one, next| one.change.key == next.change.key);
-            Vec::from_iter(
-                keys.take(RECEIPTS_MAX)
-                    .map(|it| it[0].change.receipt.clone()),
-            )
+            let receipts = keys.map(|it| it[0].change.receipt.clone());
+            Vec::from_iter(receipts.take(RECEIPTS_MAX))
         });
         let body = UnsentRequest {
             after,

@@ -9,7 +9,7 @@ use crate::ringfort::plan;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
-use ringfort_remote::RemoteError;
+use ringfort_remote::RemoteError::Refused;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_wire::task::boxed;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 /// How often labels are sent before the destination's revision is taken for unsettled.
 const REVISIONS_MAX: usize = 5;
+const KEEP_THE_COPY: &str = "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived; or switch with `--force`";
 
 impl KeyTask<'_> {
     /// `is_whole`: compare all versions, not only the newest.
@@ -72,37 +73,28 @@ impl KeyTask<'_> {
 
     pub(crate) async fn send_removals(&self) -> Result<(), ReplicationError> {
         let (link, key) = (self.link, self.key());
+        // A follower accepts no release.
+        let remedy = match link.is_pair() {
+            true => KEEP_THE_COPY,
+            false => "end that",
+        };
         let mut outcome = Ok(());
         if link.replicates_deletes(key) {
             for (id, etag) in &self.work.removed {
                 let message = Message::Remove(id.clone(), etag.clone());
-                let mut removed = link.call::<bool>(key, message, None).await;
-                if let Err(ReplicationError::Remote(RemoteError::Refused {
-                    status: 403,
-                    message,
-                    ..
-                })) = &mut removed
-                {
-                    // A follower accepts no release.
-                    let remedy = match link.is_pair() {
-                        true => {
-                            "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived; or switch with `--force`"
-                        }
-                        false => "end that",
-                    };
-                    *message = format!(
-                        "{message} (if a lock or a snapshot holds version {id} there, {remedy})"
-                    );
-                    outcome = outcome.and(removed.map(drop));
-                } else {
-                    removed?;
+                let mut error = match link.call::<bool>(key, message, None).await {
+                    Err(ReplicationError::Remote(it @ Refused { status: 403, .. })) => it,
+                    Err(error) => return Err(error),
+                    Ok(_) => continue,
+                };
+                if let Refused { message, .. } = &mut error {
+                    let cause = "if a lock or a snapshot holds version";
+                    *message = format!("{message} ({cause} {id} there, {remedy})");
                 }
+                outcome = outcome.and(Err(ReplicationError::DeletionRefused(error)));
             }
         }
-        outcome.map_err(|error| match error {
-            ReplicationError::Remote(refusal) => ReplicationError::DeletionRefused(refusal),
-            other => other,
-        })
+        outcome
     }
 
     /// Returns its position at the destination, unless it is not to be sent.

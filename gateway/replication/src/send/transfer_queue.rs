@@ -463,6 +463,7 @@ mod tests {
         let key = ObjectKey::parse("key").unwrap();
         let ticket = Ticket::new(&key, (batch, FeedPosition { era: 0, batch }), false);
         let mut work = KeyWork::new(key, SyncReason::Change);
+        work.changed = None;
         work.removed = (0..removed)
             .map(|it| (format!("{batch}-{it:032}"), None))
             .collect();
@@ -503,6 +504,22 @@ mod tests {
         queue.remove(&read).await.unwrap();
         queue.remove(&claim(&queue).await).await.unwrap();
         assert!(queue.list().await.unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_version_that_comes_during_a_transfer_does_not_count_as_sent() {
+        let catalog = OneNode::default().catalog();
+        let queue = queue_in(&catalog);
+        add(&queue, 1, 1).await;
+        let stale = claim(&queue).await;
+        add(&queue, 1, 0).await;
+        for (read, is_sent) in [(stale, false), (claim(&queue).await, true)] {
+            queue.note_versions_sent(&read).await.unwrap();
+            assert_eq!(
+                claim(&queue).await.work.unwrap().has_only_deletions(),
+                is_sent
+            );
+        }
     }
 
     #[tokio::test]

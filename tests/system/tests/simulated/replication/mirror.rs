@@ -672,3 +672,23 @@ fn a_discard_spares_what_was_erased_after_the_fetch() {
         assert_eq!(here.history().await, there.history().await);
     });
 }
+
+#[test]
+fn a_forced_switch_passes_a_deletion_that_was_refused_in_the_background() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let id = here.send("PUT /bucket/key", "x").await;
+        here.catch_up().await;
+        // Each try of the link's run hangs, so only transfers see the refusal.
+        let mut fates = [Fate::Hung, Fate::Refused].into_iter().cycle();
+        here.wire
+            .misbehave(move |line| match line.contains("=ReplicateDelete") {
+                true => fates.next().unwrap(),
+                false => Fate::Answered,
+            });
+        erase(&here, "key", &id).await;
+        here.until(|it| it.parked_keys == 1).await;
+        switch(&here, true).await.unwrap();
+        assert_eq!(there.read("key").await, "x");
+    });
+}
