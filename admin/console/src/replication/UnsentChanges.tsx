@@ -88,7 +88,7 @@ const keep = (bucket: string) =>
     title: "Keep the changes?",
     submit: "Keep",
     effect:
-      "They stay here, and are replicated when you fail back. Each then becomes current, unless its key was written later.",
+      "They stay here, and are replicated when you switch back. Each then becomes current, unless its key was written later.",
     command: ringfort("replication unsent", [bucket], { keep: true }),
     onSubmit: () => settle(bucket),
   });

@@ -53,7 +53,7 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
     submit: "Hand over",
     confirm: bucket ?? "all",
     effect:
-      "Once the copy has caught up, this site refuses writes, sends the rest, and hands over. No write is lost, but clients must use the other site from then on. To fail back, hand over there. At a store that is no Ringfort, replication ends.",
+      "Once the copy has caught up, this site refuses writes, sends the rest, and hands over. No write is lost, but clients must use the other site from then on. To switch back, hand over there. At a store that is no Ringfort, replication ends.",
     fields: destinations ? (
       <Select label="To" name="peer" options={destinations} />
     ) : (
