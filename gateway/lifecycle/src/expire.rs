@@ -34,7 +34,7 @@ pub(crate) struct Expiry<'a> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) lifecycle: &'a Lifecycle,
     pub(crate) day: LifecycleDay,
-    /// At a follower, what the leader no longer has. Below a kept copy, any other version may be the leader's current one.
+    /// In a pair, the versions that may go. Any other may be current at the other site.
     pub(crate) removable: Option<&'a Removable>,
 }
 

@@ -246,23 +246,26 @@ impl Worker {
         Ok(Step::Done)
     }
 
-    /// `None` unless the bucket follows the paired site. Without that site's answer, no version may go.
-    async fn ask_leader(&self, bucket: &Bucket, found: &[ExpiryCandidate]) -> Option<Removable> {
+    /// `None` unless the bucket is one of a pair. After a failure, no version may go.
+    async fn ask_pair(&self, bucket: &Bucket, found: &[ExpiryCandidate]) -> Option<Removable> {
         let kinds = [ExpiryKind::OlderVersion, ExpiryKind::DeleteMarker];
         let keys: BTreeSet<_> = found
             .iter()
             .filter(|it| kinds.contains(&it.what))
             .map(|it| it.key.clone())
             .collect();
-        if !bucket.follows_site() || keys.is_empty() {
-            return None;
-        }
-        let absent = self.replicator.absent_at_leader(bucket, keys).await;
-        let absent = absent.inspect_err(|error| {
+        let replicator = &self.replicator;
+        let removable = match bucket.follows_site() {
+            _ if keys.is_empty() => return None,
+            true => replicator.absent_at_leader(bucket, keys).await,
+            false if bucket.settings.replication.is_none() => return None,
+            false => (replicator.replaced_at_follower(bucket, keys).await).transpose()?,
+        };
+        let removable = removable.inspect_err(|error| {
             metrics::lifecycle_failed();
-            tracing::warn!(bucket = bucket.name.as_str(), %error, "cannot ask the leader; older versions stay until tomorrow");
+            tracing::warn!(bucket = bucket.name.as_str(), %error, "cannot ask the paired site; older versions stay until tomorrow");
         });
-        Some(absent.unwrap_or_default())
+        Some(removable.unwrap_or_default())
     }
 
     /// Removes what was found, a few keys at a time.
@@ -272,7 +275,7 @@ impl Worker {
         found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
-        let removable = self.ask_leader(survey.bucket, &found).await;
+        let removable = self.ask_pair(survey.bucket, &found).await;
         let expiry = Expiry {
             removable: removable.as_ref(),
             objects: &self.objects,

@@ -35,7 +35,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "Keys of {bucket} that read differently at the follower: at least {count}."
             );
             let remedy = format!(
-                "There, `ringfort replication unsent {bucket}` lists the changes that only a switch would bring here. With `--erased`, it lists the copies of what was erased here, which can block a switch."
+                "There, `ringfort replication unsent {bucket}` lists the changes that only a switch would bring here. With `--erased`, it lists the copies of what was erased here, which can block a switch. Here, `ringfort replication repair {bucket}` sends what the follower erased while it led."
             );
             findings.push(note(
                 FindingCode::ReplicationKeysDiffer,

@@ -33,7 +33,7 @@ struct ScannedVersion {
     size: Option<u64>,
     /// Since when the versions below it have been noncurrent.
     since_ms: u64,
-    /// Whether it stays for a snapshot, or because the leader has it.
+    /// Whether it stays for a snapshot, or for the paired site.
     is_held: bool,
 }
 
@@ -126,7 +126,7 @@ impl Expiry<'_> {
         Ok(true)
     }
 
-    fn is_at_leader(&self, key: &ObjectKey, id: Ballot) -> bool {
+    fn is_needed_by_pair(&self, key: &ObjectKey, id: Ballot) -> bool {
         self.removable
             .is_some_and(|all| all.get(key).is_none_or(|it| !it.contains(&id)))
     }
@@ -174,7 +174,7 @@ impl Expiry<'_> {
                 size,
                 since_ms,
                 is_held: self.bucket.snapshots.prevent_expiry(stamp)
-                    || self.is_at_leader(key, version.id),
+                    || self.is_needed_by_pair(key, version.id),
             });
         }
         Ok(page)
@@ -325,7 +325,7 @@ impl Expiry<'_> {
         let expiry = self
             .lifecycle
             .lone_marker_expires(self.day, key.as_str(), marker.made_ms);
-        let expiry = expiry.filter(|_| !self.is_at_leader(key, marker.id));
+        let expiry = expiry.filter(|_| !self.is_needed_by_pair(key, marker.id));
         let Some(expiry) = expiry.filter(|expiry| expiry.at_ms <= self.now_ms()) else {
             return Ok(false);
         };

@@ -209,12 +209,12 @@ impl KeyTask<'_> {
                     Some(head) => !self.is_skipped(head),
                     None => version.object.is_none() && Some(index) > last_common,
                 };
+                // A follower needs the current object, wherever that came from.
+                let is_shown = self.link.is_pair() && head.is_some() && index + 1 == source.len();
                 if is_owed
                     && self.rule(version.position, head.as_deref()).is_some()
-                    && self
-                        .left_out(&history.versions, vec![index])
-                        .await?
-                        .is_empty()
+                    && (is_shown
+                        || (self.left_out(&history.versions, vec![index]).await?).is_empty())
                 {
                     return Ok(Some(DifferenceKind::Missing));
                 }

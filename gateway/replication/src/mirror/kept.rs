@@ -1,12 +1,15 @@
-//! Finds a follower's *kept copies*: the versions that the leader has had, and no longer has.
+//! Finds what a site of a pair may remove, such as a follower's *kept copies*: the versions that the leader no longer has.
 
 use crate::check::compare::to_entry;
+use crate::link::Link;
 use crate::link::key::KeyTask;
+use crate::link::record::{LinkName, MINUTE_MS};
 use crate::receive::survey::was_exchanged;
 use crate::tasks::run_all;
-use crate::{ReplicationError, Replicator};
+use crate::{Capability, ReplicationError, Replicator, site_destination};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::UnsentKind;
+use ringfort_admin_api::replication::LinkState;
 use ringfort_catalog::Bucket;
 use ringfort_objects::history::{HistoryEntry, KeyHistory};
 use ringfort_remote::{ListedVersion, RemoteError};
@@ -16,6 +19,8 @@ use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+type Removable = BTreeMap<ObjectKey, BTreeSet<Ballot>>;
 
 /// The positions of the versions that a later listing of the leader lacks. Its null version may have an id here.
 pub(crate) fn absent(versions: &[HistoryEntry], listed: &[ListedVersion]) -> BTreeSet<Ballot> {
@@ -31,24 +36,21 @@ pub(crate) fn absent(versions: &[HistoryEntry], listed: &[ListedVersion]) -> BTr
 }
 
 impl Replicator {
-    /// Asks the leader which versions of these keys it lacks. A follower's lifecycle rules may remove no others.
+    /// Asks the leader which versions of these keys it has erased. A follower's lifecycle rules may remove no others.
     #[boxed]
     pub async fn absent_at_leader(
         &self,
         bucket: &Bucket,
         keys: BTreeSet<ObjectKey>,
-    ) -> Result<BTreeMap<ObjectKey, BTreeSet<Ballot>>, ReplicationError> {
+    ) -> Result<Removable, ReplicationError> {
         let link = &self.link_to_primary(&Arc::new(bucket.clone())).await?;
         let questions = keys.into_iter().map(|key| {
             async move {
                 let here = self.objects.history(bucket, &key).versions().await?;
-                let mut listing =
-                    link.store()
-                        .list_histories(&link.destination.bucket, key.as_str(), None);
-                let page = listing.next_page().await?.unwrap_or_default();
-                let there = page.into_iter().find(|it| it.key == key.as_str());
-                let there = there.map(|it| it.versions).unwrap_or_default();
-                Ok::<_, ReplicationError>((key, absent(&here, &there)))
+                let (mut absent, shared) = link.look_up(&key, &here).await?;
+                // An earlier release announces nothing, so it may have lost whatever it has not replaced.
+                absent.retain(|it| link.can(Capability::Mirror) || Some(*it) < shared);
+                Ok::<_, ReplicationError>((key, absent))
             }
             .boxed()
         });
@@ -56,6 +58,70 @@ impl Replicator {
         let answers = run_all(questions).await;
         link.check_intact().await?;
         answers.into_iter().collect()
+    }
+
+    /// The versions of these keys below one that has reached the follower. A leader's lifecycle rules may remove no others, because
+    /// those are current again after a promotion. `None` if the bucket has no follower.
+    #[boxed]
+    pub async fn replaced_at_follower(
+        &self,
+        bucket: &Bucket,
+        keys: BTreeSet<ObjectKey>,
+    ) -> Result<Option<Removable>, ReplicationError> {
+        let name = LinkName::new(bucket, &site_destination(bucket));
+        let Some(surveyed) = self.survey(&name).await? else {
+            return Ok(None);
+        };
+        // The margin allows for the gateways' clocks. Nothing from before this term is an unsent change.
+        let arrived_ms = surveyed
+            .info
+            .arrived_before_ms
+            .map(|it| it.saturating_sub(MINUTE_MS));
+        let arrived_ms = arrived_ms.max(bucket.role.as_ref().map(|it| it.since_ms));
+        // The link reports a follower that does not answer. The time alone then decides.
+        let link = match surveyed.info.state {
+            LinkState::Failing => None,
+            _ => (self.open_link(&surveyed.bucket, &name.destination).await).ok(),
+        };
+        let link = link.as_ref();
+        let questions = keys.into_iter().map(|key| {
+            async move {
+                let here = self.objects.history(bucket, &key).versions().await?;
+                let mut all: BTreeSet<Ballot> = here.iter().map(|it| it.position).collect();
+                if here.iter().any(|it| it.object.is_some()) {
+                    let mut arrived = all
+                        .iter()
+                        .copied()
+                        .rfind(|it| Some(it.time.ms()) < arrived_ms);
+                    if let Some(link) = link.filter(|_| arrived.as_ref() != all.last()) {
+                        arrived = arrived.max(link.look_up(&key, &here).await?.1);
+                    }
+                    all.retain(|it| Some(*it) < arrived);
+                }
+                Ok::<_, ReplicationError>((key, all))
+            }
+            .boxed()
+        });
+        let questions = questions.collect();
+        let answers: Result<Removable, _> = run_all(questions).await.into_iter().collect();
+        answers.map(Some)
+    }
+}
+
+impl Link {
+    /// Those of a key's versions that the other site lacks, and the newest that it has.
+    async fn look_up(
+        &self,
+        key: &ObjectKey,
+        here: &[HistoryEntry],
+    ) -> Result<(BTreeSet<Ballot>, Option<Ballot>), ReplicationError> {
+        let (store, key) = (self.store(), key.as_str());
+        let mut listing = store.list_histories(&self.destination.bucket, key, None);
+        let page = listing.next_page().await?.unwrap_or_default();
+        let there = page.into_iter().find(|it| it.key == key);
+        let absent = absent(here, &there.map(|it| it.versions).unwrap_or_default());
+        let shared = here.iter().rfind(|it| !absent.contains(&it.position));
+        Ok((absent, shared.map(|it| it.position)))
     }
 }
 

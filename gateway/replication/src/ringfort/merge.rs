@@ -115,7 +115,8 @@ impl KeyTask<'_> {
         let ranks: Ranks<'_> = ids.iter().map(String::as_str).zip(0..).collect();
         let mut sent = HashSet::new();
         for (index, version) in versions.iter().enumerate() {
-            if exchange.present.contains(&ids[index]) || !self.is_due(version.position) {
+            let is_due = self.is_due(version.position) || self.is_uncovered(&exchange, index);
+            if exchange.present.contains(&ids[index]) || !is_due {
                 continue;
             }
             let held = self.held(version).await?;
@@ -172,6 +173,16 @@ impl KeyTask<'_> {
             origin,
             state,
         })
+    }
+
+    /// Whether this version must take the place of the follower's current one, which a client has erased here. That site's rules
+    /// may have removed it while it led.
+    fn is_uncovered(&self, exchange: &Exchange, index: usize) -> bool {
+        let Exchange { source, there, .. } = exchange;
+        self.link.is_pair()
+            && index + 1 == source.len()
+            && !there.merges.has_withdrawn(&source[index].id)
+            && (there.versions.last()).is_some_and(|it| self.work.removed.contains_key(&it.id))
     }
 
     /// Whether the paired site is owed a marker by which the rules here have expired one of its own objects.
@@ -236,7 +247,8 @@ impl KeyTask<'_> {
                 return Ok(false);
             }
         }
-        Ok(true)
+        let newest = versions.last().filter(|_| self.link.is_pair());
+        Ok(newest.is_none_or(|it| self.work.purged < Some(it.position)))
     }
 
     /// Sends the small first version of a new key without a survey, and returns whether it has. If the destination has versions of
@@ -277,7 +289,8 @@ impl KeyTask<'_> {
         held: &Held,
     ) -> Result<bool, ReplicationError> {
         let (there, head) = (&exchange.there, held.state.head.as_deref());
-        let is_repair = self.link.is_pair() && self.refills();
+        let is_repair =
+            self.link.is_pair() && (self.refills() || self.is_uncovered(exchange, index));
         let is_gone = version.object.is_some() && head.is_none();
         if is_gone
             || self.rule(version.position, head).is_none()

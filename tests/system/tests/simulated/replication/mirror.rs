@@ -14,6 +14,8 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
 
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+const OLDER_VERSIONS: &str =
+    "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
 const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
 
 async fn pair(leader: &Site, follower: &Site) {
@@ -227,6 +229,17 @@ fn a_version_that_the_follower_has_erased_returns_only_by_a_repair() {
         switch(&here, true).await.unwrap();
         expect_refusal(&there, &["replication repair bucket"]).await;
         assert_eq!(here.read("key").await, "NoSuchKey");
+        let request = CompareRequest {
+            target: "peer-site".to_owned(),
+            ..CompareRequest::default()
+        };
+        let page = there
+            .replicator()
+            .compare("bucket", &request)
+            .await
+            .unwrap();
+        let kinds: Vec<_> = page.differences.iter().map(|it| it.kind).collect();
+        assert_eq!(kinds, [DifferenceKind::Missing]);
         there.act(LinkAction::Repair).await;
         switch(&there, false).await.unwrap();
         assert_eq!(here.read("key").await, "x");
@@ -297,7 +310,6 @@ fn unsent_changes_are_no_kept_copies() {
 
 #[test]
 fn the_followers_rules_spare_what_the_leader_has() {
-    const RULE: &str = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
     on_sites(false, async |here, there| {
         let mut ids = Vec::new();
         for body in ["old", "good", "bad"] {
@@ -308,12 +320,91 @@ fn the_followers_rules_spare_what_the_leader_has() {
         erase(&here, "key", &ids[2]).await;
         let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
         there.wire.cut();
-        there.expire(RULE).await;
+        there.expire(OLDER_VERSIONS).await;
         pass_seconds(25).await;
         assert_eq!([read(0).await, read(1).await], ["old", "good"]);
         there.wire.mend();
         pass_seconds(20).await;
         assert_eq!([read(0).await, read(1).await], ["NoSuchVersion", "good"]);
+    });
+}
+
+#[test]
+fn the_followers_rules_spare_what_an_older_leader_may_have_lost() {
+    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+        let mut ids = Vec::new();
+        for body in ["replaced", "shared", "lost", "lost too"] {
+            ids.push(here.send("PUT /bucket/key", body).await);
+        }
+        pair(&here, &there).await;
+        // Without announcements, a rollback looks the same.
+        for at in [0, 2, 3] {
+            erase(&here, "key", &ids[at]).await;
+        }
+        let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
+        there.expire(OLDER_VERSIONS).await;
+        pass_seconds(25).await;
+        assert_eq!([read(0).await, read(2).await], ["NoSuchVersion", "lost"]);
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(20).await;
+        assert_eq!([read(1).await, read(2).await], ["shared", "NoSuchVersion"]);
+    });
+}
+
+#[test]
+fn the_rules_of_a_leader_that_is_cut_off_spare_what_the_follower_shows() {
+    on_sites(false, async |here, there| {
+        let replaced = here.send("PUT /bucket/overwritten", "replaced").await;
+        for key in ["deleted", "hidden", "overwritten"] {
+            here.send(&format!("PUT /bucket/{key}"), "shared").await;
+        }
+        here.send("PUT /bucket/hidden?legal-hold", HOLD).await;
+        here.send("DELETE /bucket/hidden", "").await;
+        pair(&here, &there).await;
+        pass_seconds(60).await;
+        here.catch_up().await;
+        here.wire.cut();
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("DELETE /bucket/hidden", "").await;
+        here.send("PUT /bucket/overwritten", "unsent").await;
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(40).await;
+        let replaced = format!("overwritten?versionId={replaced}");
+        assert_eq!(here.read(&replaced).await, "NoSuchVersion");
+
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        let request = UnsentRequest {
+            discard: true,
+            ..UnsentRequest::default()
+        };
+        let page = here.replicator().unsent_page("bucket", &request).await;
+        assert_eq!(page.unwrap().changes.len(), 3);
+        for key in ["deleted", "hidden", "overwritten"] {
+            assert_eq!(here.read(key).await, there.read(key).await, "{key}");
+        }
+    });
+}
+
+#[test]
+fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
+    on_sites(false, async |here, there| {
+        let good = here.send("PUT /bucket/key", "good").await;
+        let bad = here.send("PUT /bucket/key", "bad").await;
+        pair_with(&here, &there, true).await;
+        // Only this site has short days.
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(20).await;
+        let good = format!("key?versionId={good}");
+        assert_eq!(here.read(&good).await, "NoSuchVersion");
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        erase(&there, "key", &bad).await;
+        there.catch_up().await;
+        assert_eq!(here.read("key").await, "good");
+        assert_eq!(here.history().await, there.history().await);
     });
 }
 
