@@ -73,17 +73,14 @@ impl Replicator {
             return Ok(None);
         };
         // The margin allows for the gateways' clocks. Nothing from before this term is an unsent change.
-        let arrived_ms = surveyed
-            .info
-            .arrived_before_ms
-            .map(|it| it.saturating_sub(MINUTE_MS));
+        let arrived_ms = surveyed.info.arrived_before_ms;
+        let arrived_ms = arrived_ms.map(|it| it.saturating_sub(MINUTE_MS));
         let arrived_ms = arrived_ms.max(bucket.role.as_ref().map(|it| it.since_ms));
         // The link reports a follower that does not answer. The time alone then decides.
-        let link = match surveyed.info.state {
+        let link = &match surveyed.info.state {
             LinkState::Failing => None,
             _ => (self.open_link(&surveyed.bucket, &name.destination).await).ok(),
         };
-        let link = link.as_ref();
         let questions = keys.into_iter().map(|key| {
             async move {
                 let here = self.objects.history(bucket, &key).versions().await?;
@@ -93,7 +90,7 @@ impl Replicator {
                         .iter()
                         .copied()
                         .rfind(|it| Some(it.time.ms()) < arrived_ms);
-                    if let Some(link) = link.filter(|_| arrived.as_ref() != all.last()) {
+                    if let Some(link) = link.as_ref().filter(|_| arrived.as_ref() != all.last()) {
                         arrived = arrived.max(link.look_up(&key, &here).await?.1);
                     }
                     all.retain(|it| Some(*it) < arrived);

@@ -549,6 +549,22 @@ fn one_pass_sends_the_acls_once_the_level_is_raised() {
     });
 }
 
+#[test]
+fn a_replica_from_before_the_upgrade_leaves_its_originals_acl_alone() {
+    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        here.send("PUT /bucket/key", "x").await;
+        set_acl(&here, "key", "public-read").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(10).await;
+        switch(&there, false).await.unwrap();
+        assert!(is_public(&here, "key").await);
+    });
+}
+
 /// The link is down while the object expires, so no event names its marker, as after an upgrade.
 #[test]
 fn a_copy_sends_no_expiry_that_was_kept_back() {
