@@ -85,22 +85,19 @@ struct QueueState {
 }
 
 impl QueueState {
-    /// How much longer the next commit should wait for the chunks of uploads. Nothing else ever waits for them.
-    fn patience(&self, commit_bytes: u64, due: Instant, now: Instant) -> Option<Duration> {
-        let until = self.next_chunk_by?.min(due);
-        let has_only_chunks = self.submitted.iter().all(QueuedRecord::is_large_chunk);
-        let may_grow = has_only_chunks && self.copies.is_empty() && self.bytes < commit_bytes;
+    /// How much longer the queued records should wait to share a sync with more of their kind: rows with those of the last
+    /// commit's clients, or large chunks with the rest of their uploads. Any other record ends the wait.
+    fn patience(&self, stream: Option<(u64, Instant)>, now: Instant) -> Option<Duration> {
+        let has_only = |kind: fn(&QueuedRecord) -> bool| self.submitted.iter().all(kind);
+        let lacks_rows = self.submitted.len() < self.rows_expected;
+        let (bytes_max, until) = if lacks_rows && has_only(QueuedRecord::is_new_row) {
+            (WAITING_ROWS_BYTES_MAX, self.rows_expected_by?)
+        } else {
+            let (bytes_max, due) = stream.filter(|_| has_only(QueuedRecord::is_large_chunk))?;
+            (bytes_max, self.next_chunk_by?.min(due))
+        };
+        let may_grow = self.copies.is_empty() && self.bytes < bytes_max;
         (may_grow && now < until).then(|| until - now)
-    }
-
-    /// How much longer the next commit should wait for rows, so that busy clients share one sync. Nothing else waits for them.
-    fn patience_for_rows(&self, now: Instant) -> Option<Duration> {
-        let until = self.rows_expected_by.filter(|until| now < *until)?;
-        let lacks_rows = self.submitted.len() < self.rows_expected
-            && self.bytes < WAITING_ROWS_BYTES_MAX
-            && self.copies.is_empty()
-            && self.submitted.iter().all(QueuedRecord::is_new_row);
-        lacks_rows.then(|| until - now)
     }
 
     fn submit(&mut self, item: QueuedRecord) {
@@ -204,14 +201,15 @@ impl WriteQueue {
         Some(item)
     }
 
-    /// Waits for any expected rows, and then for work, at most `quiet_after` if given.
-    pub fn wait(&self, quiet_after: Option<Duration>) -> Wakeup {
+    /// Waits for work, at most `quiet_after` if given, and then for more that is expected. Large chunks wait only with a
+    /// `stream`: how many bytes fill their commit, and when it is due.
+    pub fn wait(&self, quiet_after: Option<Duration>, stream: Option<(u64, Instant)>) -> Wakeup {
         let mut waiting = self.waiting.lock();
-        while let Some(left) = waiting.patience_for_rows(Instant::now()) {
-            self.wake.wait_for(&mut waiting, left);
-        }
         loop {
             if !waiting.submitted.is_empty() || !waiting.copies.is_empty() {
+                while let Some(left) = waiting.patience(stream, Instant::now()) {
+                    self.wake.wait_for(&mut waiting, left);
+                }
                 return Wakeup::Work;
             }
             if waiting.is_stopping {
@@ -235,14 +233,6 @@ impl WriteQueue {
 
     pub(crate) fn expect_chunks(&self) {
         self.waiting.lock().next_chunk_by = Some(Instant::now() + NEXT_CHUNK_WITHIN);
-    }
-
-    /// Waits while uploads keep adding chunks, until they fill a commit or it is `due`.
-    pub(crate) fn await_chunks(&self, commit_bytes: u64, due: Instant) {
-        let mut waiting = self.waiting.lock();
-        while let Some(left) = waiting.patience(commit_bytes, due, Instant::now()) {
-            self.wake.wait_for(&mut waiting, left);
-        }
     }
 
     /// Call it before a commit that `took` so long acknowledges `count` rows.
@@ -364,7 +354,7 @@ mod tests {
             let item = QueuedRecord { entry, ..record() };
             queue.push_deferred(item).is_some()
         };
-        let waits = |at| queue.waiting.lock().patience_for_rows(at).is_some();
+        let waits = |at| queue.waiting.lock().patience(None, at).is_some();
         queue.expect_rows(1, Duration::MAX);
         assert_eq!((push_wakes(), waits(now)), (true, false), "a lone client");
         queue.expect_rows(2, Duration::MAX);
@@ -387,10 +377,12 @@ mod tests {
             second,
             ..record()
         });
-        let patience = |bytes, due, now| queue.waiting.lock().patience(bytes, due, now);
+        let patience = |bytes, due, now| queue.waiting.lock().patience(Some((bytes, due)), now);
         let now = Instant::now();
         assert_eq!(patience(1 << 20, now + ms(9), now), None);
         queue.expect_chunks();
+        queue.expect_rows(9, Duration::MAX);
+        assert_eq!(queue.waiting.lock().patience(None, now), None, "no stream");
         assert_eq!(patience(1 << 20, now + ms(9), now), Some(ms(9)));
         assert_eq!(patience(1 << 20, now, now), None, "it is due");
         assert_eq!(patience(256 << 10, now + ms(9), now), None, "it is full");

@@ -104,16 +104,12 @@ impl Writer {
     /// The writer thread.
     pub fn run(mut self) {
         loop {
-            let is_anchored = self.store.anchored();
-            match self.queue.wait((!is_anchored).then_some(self.quiet_after)) {
+            let quiet_after = (!self.store.anchored()).then_some(self.quiet_after);
+            let queue_bytes = u64::from(self.store.options.queue_bytes);
+            let enough = self.commit_bytes().min(queue_bytes) / 4 * 3;
+            let stream = self.streamed_at.map(|at| (enough, at + STREAM_INTERVAL));
+            match self.queue.wait(quiet_after, stream) {
                 Wakeup::Work => {
-                    if let Some(began) = self.streamed_at {
-                        let most = self
-                            .commit_bytes()
-                            .min(self.store.options.queue_bytes.into());
-                        self.queue
-                            .await_chunks(most / 4 * 3, began + STREAM_INTERVAL);
-                    }
                     self.step();
                 }
                 Wakeup::Quiet => self.write_anchor(),
