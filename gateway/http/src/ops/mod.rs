@@ -291,12 +291,12 @@ fn reads_bucket_itself(operation: Operation) -> bool {
     )
 }
 
-/// Does what the request asks.
+/// Does what the request asks. The request is boxed, or this future would hold several copies of it.
 ///
 /// # Errors
 /// The error for the client.
 pub(crate) async fn run(
-    mut request: RequestContext,
+    mut request: Box<RequestContext>,
     mut incoming: RequestBody,
 ) -> Result<Response, S3Error> {
     let mut pace = Throttle::default();
@@ -317,10 +317,10 @@ pub(crate) async fn run(
         let done = run_with_document(&mut request, incoming, &mut pace).await;
         done.map_err(|failure| refusal(&failure))?
     } else if request.routed.operation == Operation::ListenBucketNotification {
-        let listening = listen_bucket_notification::listen(request, &mut pace);
+        let listening = listen_bucket_notification::listen(*request, &mut pace);
         listening.await.map_err(|failure| refusal(&failure))?
     } else {
-        let request = Arc::new(request);
+        let request = Arc::<RequestContext>::from(request);
         let done = run_inner(&request, incoming, &mut pace).await;
         done.map_err(|failure| refusal(&failure))?
     };

@@ -14,6 +14,7 @@ use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
 use ringfort_s3::xml::replication::{read_replication, summarize};
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// Replaces the rules. Once this returns, every change that they select is replicated.
@@ -37,6 +38,7 @@ pub(super) async fn put_bucket_replication(
     Ok(empty(StatusCode::OK))
 }
 
+#[boxed]
 pub(super) async fn receive_replica(
     request: &RequestContext,
     bucket: &Bucket,

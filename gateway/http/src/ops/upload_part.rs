@@ -15,8 +15,10 @@ use ringfort_s3::paging::part_number;
 use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::stored_checksums;
 use ringfort_types::manifest::OpenUpload;
+use ringfort_wire::task::boxed;
 
 /// Stores one part.
+#[boxed]
 pub(super) async fn upload_part(
     request: &RequestContext,
     bucket: &Bucket,

@@ -105,7 +105,7 @@ pub(super) async fn post_object(
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
-    let stored = Box::pin(ops::run(call, incoming)).await?;
+    let stored = Box::pin(ops::run(Box::new(call), incoming)).await?;
     Ok(form_response(
         &form,
         &address,

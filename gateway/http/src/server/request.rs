@@ -138,8 +138,8 @@ async fn respond(
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
                 let (request_id, timeline) = (audit.request_id.clone(), audit.timeline.clone());
-                let handled = handle(&gateway, &connection, acquired, parts, incoming, &mut audit);
-                catch_panic(&request_id, timeline.scope(Box::pin(handled))).await
+                let handled = Box::pin(handle(&gateway, &connection, acquired, parts, incoming, &mut audit));
+                catch_panic(&request_id, timeline.scope(handled)).await
             }
             Err(_) => {
                 drop(incoming);
@@ -315,6 +315,7 @@ async fn handle(
         origin: audit.origin,
     };
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
+    let call = Box::new(call);
     audit.record_parameters(&call.parameters);
     let (dialect, operation) = (call.dialect, call.routed.operation);
     let progress = Arc::clone(&incoming.progress);
