@@ -49,7 +49,9 @@ impl WriteReceipt {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![RECEIPT_VERSION_1])
+        let mut bytes = Vec::with_capacity(128);
+        bytes.push(RECEIPT_VERSION_1);
+        postcard::to_extend(self, bytes)
             .expect("serialising plain data to a vector does not fail")
     }
 

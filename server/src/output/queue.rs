@@ -170,6 +170,7 @@ impl State {
 
     fn take_batch(&mut self) -> Option<Vec<u8>> {
         let mut batch = self.lines.pop_front()?;
+        batch.reserve(self.bytes.min(BATCH_BYTES_MAX).saturating_sub(batch.len()));
         while let Some(next) = self.lines.front()
             && batch.len() + next.len() <= BATCH_BYTES_MAX
         {

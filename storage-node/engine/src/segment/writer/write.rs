@@ -36,7 +36,8 @@ fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::
     let Some(first) = run.first() else {
         return Ok(());
     };
-    let mut own: Vec<u8> = Vec::new();
+    // Enough for the head and state of most rows.
+    let mut own: Vec<u8> = Vec::with_capacity(512 * run.len());
     let mut pieces: Vec<WriteSlice<'_>> = Vec::new();
     let mut own_from = 0;
     for prepared in run {
