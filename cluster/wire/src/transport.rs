@@ -108,6 +108,7 @@ pub trait Transport: Send + Sync + 'static {
         deadline: Duration,
         done: Done,
     ) {
+        // Even a local read needs a task: it may block on its disk, while the caller has to ask other replicas.
         tokio::spawn(async move { done(self.send(node, lane, request, payload, deadline).await) });
     }
 

@@ -138,7 +138,14 @@ async fn respond(
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
                 let (request_id, timeline) = (audit.request_id.clone(), audit.timeline.clone());
-                let handled = Box::pin(handle(&gateway, &connection, acquired, parts, incoming, &mut audit));
+                let handled = Box::pin(handle(
+                    &gateway,
+                    &connection,
+                    acquired,
+                    parts,
+                    incoming,
+                    &mut audit,
+                ));
                 catch_panic(&request_id, timeline.scope(handled)).await
             }
             Err(_) => {
