@@ -24,5 +24,7 @@ export "CFLAGS_$upper=-ffile-prefix-map=$cargo_home=/cargo -ffile-prefix-map=$ta
 export CARGO_PROFILE_RELEASE_STRIP=debuginfo
 # Saves about a tenth of the CPU time of small requests. It doubles the build time, so `cargo build --release` goes without.
 export CARGO_PROFILE_RELEASE_LTO=fat
-cargo rustc --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c >&2
+# Link-time optimisation runs at the level of the last crate, which is otherwise compiled for size.
+level=profile.release.package.ringfort-cli.opt-level=3
+cargo rustc --config $level --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c >&2
 echo "$target/$triple/release/ringfort"
