@@ -1,11 +1,11 @@
 //! The API's descriptions of itself, generated from the tables that route requests.
 
+use crate::AdminState;
 use crate::auth::checks::CSRF_HEADER;
 use crate::auth::rule::Rule;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, routes};
-use axum::Json;
+use crate::route_table::RouteTable;
 use ringfort_access::query_api::Action;
 use ringfort_access::{iam, sts};
 use ringfort_admin_api::endpoints;
@@ -14,10 +14,7 @@ use ringfort_s3::configuration::Configuration;
 use ringfort_s3::operation::Operation;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::sync::LazyLock;
 use utoipa::{PartialSchema as _, ToSchema};
-
-pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 
 /// The operations that the S3 port answers, by AWS's names.
 #[derive(Serialize, ToSchema)]
@@ -25,12 +22,6 @@ pub(crate) struct Operations {
     s3: Vec<&'static str>,
     iam: Vec<&'static str>,
     sts: Vec<&'static str>,
-}
-
-/// Describes the admin API in OpenAPI 3.1.
-#[utoipa::path(get, path = "/admin/v1/openapi.json", responses((status = 200, body = Object)))]
-pub(crate) async fn show() -> Json<&'static Value> {
-    Json(&DOCUMENT)
 }
 
 endpoints! {
@@ -58,9 +49,9 @@ pub(crate) async fn operations(
     })
 }
 
-fn document() -> Value {
+pub(crate) fn document(table: RouteTable) -> Value {
     let (mut paths, mut schemas) = (json!({}), json!({ "Problem": Problem::schema() }));
-    for route in routes::table().0 {
+    for route in table.0 {
         let (route_schemas, route_paths, _) = route.handler;
         for (name, schema) in route_schemas {
             schemas[name] = json!(schema);
@@ -134,6 +125,7 @@ fn complete(mut operation: Value, method: &str, path: &str, rule: Rule) -> Value
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::routes::{self, DOCUMENT};
 
     #[test]
     #[allow(

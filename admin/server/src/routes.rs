@@ -7,8 +7,10 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::*;
-use axum::Router;
+use axum::{Json, Router};
 use ringfort_admin_api::rights::Right;
+use serde_json::Value;
+use std::sync::LazyLock;
 use utoipa_axum::routes;
 
 #[rustfmt::skip]
@@ -20,7 +22,7 @@ pub(crate) fn table() -> RouteTable {
         .add_plain(Public, routes!(oidc::start))
 
         .add(SignedIn, sign_in::show)
-        .add_plain(SignedIn, routes!(openapi::show))
+        .add_plain(SignedIn, routes!(describe))
         .add(SignedIn, openapi::operations)
         .add(SignedIn, policy_validation::validate)
         .add(SignedIn, policy::explain_self)
@@ -188,4 +190,12 @@ pub(crate) fn table() -> RouteTable {
 /// also adds its [`ringfort_wire::foreign::ForeignCalls`], for `doctor`.
 pub fn router(state: AdminState) -> Router {
     table().into_router(state).merge(console::router())
+}
+
+pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| openapi::document(table()));
+
+/// Describes the admin API in OpenAPI 3.1.
+#[utoipa::path(get, path = "/admin/v1/openapi.json", responses((status = 200, body = Object)))]
+async fn describe() -> Json<&'static Value> {
+    Json(&DOCUMENT)
 }

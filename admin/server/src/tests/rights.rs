@@ -1,7 +1,7 @@
 //! Every route of the table with every kind of caller. A new route must refuse them all, unless it is listed here.
 
 use super::*;
-use crate::openapi::DOCUMENT;
+use crate::routes::DOCUMENT;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::{FeedState, Progress, Sharing};
 use ringfort_s3::names::BucketName;
