@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs a command with $DISK set to an ext4 file system on an emulated disk, and prints what the disk did.
 
-Needs root, cc, mkfs.ext4, /dev/fuse and loop devices.
+Needs Linux 5.13, root, cc, mkfs.ext4, /dev/fuse and loop devices.
 """
 
 import argparse
@@ -55,7 +55,8 @@ class Disk:
 
     def mount(self) -> None:
         self.path.mkdir()
-        run("mount", "-o", "noatime,noinit_itable", self.device, self.path)
+        # Otherwise ext4 does chores a few seconds after a mount, and the server is charged for their seeks.
+        run("mount", "-o", "noatime,noinit_itable,no_prefetch_block_bitmaps", self.device, self.path)
 
     def unmount(self) -> None:
         """Empties the page cache of this disk too."""
