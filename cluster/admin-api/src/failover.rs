@@ -207,8 +207,10 @@ pub struct UnsentRequest {
     /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub erased: bool,
-    /// The receipts of the keys that the caller has saved. No other key is discarded. Discarding kept copies needs this, because the
-    /// leader may have lost some.
+    /// Whether the caller has saved all kept copies. Discarding them needs this or `saved`, because the leader may have lost some.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_saved: bool,
+    /// The receipts of the keys that the caller has saved. No other key is discarded, so prefer it to `is_saved`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saved: Option<Vec<String>>,
 }

@@ -126,6 +126,7 @@ async fn list(
             after,
             discard: earlier.is_some(),
             erased: args.erased,
+            is_saved: false,
             saved,
         };
         let bucket = name.to_owned();

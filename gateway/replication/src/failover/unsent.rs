@@ -51,7 +51,7 @@ impl Replicator {
     ) -> Result<UnsentPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         let link = self.link_to_primary(&bucket).await?;
-        if request.erased && request.discard && request.saved.is_none() {
+        if request.erased && request.discard && !request.is_saved && request.saved.is_none() {
             return Err(ReplicationError::invalid(MAY_BE_LOST));
         }
         let page = link.unsent(request).await?;

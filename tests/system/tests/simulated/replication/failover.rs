@@ -71,6 +71,7 @@ impl Site {
                 after,
                 discard,
                 erased: false,
+                is_saved: false,
                 saved: None,
             };
             let page = self.replicator().unsent_page("bucket", &request).await;

@@ -101,6 +101,7 @@ async fn list_unsent(
                 after,
                 discard: saved.is_some(),
                 erased,
+                is_saved: false,
                 saved: saved.map(|all| all.iter().map(|it| it.receipt.clone()).collect()),
             },
         );
@@ -675,7 +676,14 @@ fn what_a_promoted_site_may_have_lost_is_discarded_only_once_it_is_saved() {
         let refusal = here.replicator().unsent_page("bucket", &request).await;
         assert!(refusal.is_err_and(|it| it.to_string().contains("--fetch")));
         assert_eq!(here.read("key").await, "new");
-        assert_eq!(unsent(&here, true).await.unwrap(), ["key"]);
+        let request = UnsentRequest {
+            is_saved: true,
+            ..request
+        };
+        here.replicator()
+            .unsent_page("bucket", &request)
+            .await
+            .unwrap();
         assert_eq!(here.read("key").await, "old");
     });
 }

@@ -97,6 +97,7 @@ impl End {
                     after,
                     discard,
                     erased,
+                    is_saved: false,
                     saved: saved.clone(),
                 },
             );
