@@ -1,9 +1,9 @@
 //! Sets a bucket's rules, for S3's API and for the operator's commands.
 
 use crate::link::Link;
-use crate::link::check_record::CheckRecord;
-use crate::link::record::{LinkIncarnation, LinkName, LinkRecord};
 use crate::protocol::message::{Message, VersionEntry};
+use crate::state::check_record::CheckRecord;
+use crate::state::record::{LinkIncarnation, LinkName, LinkRecord};
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;

@@ -22,23 +22,24 @@ mod protocol;
 mod receive;
 mod ringfort;
 mod send;
+mod state;
 mod status;
 mod tasks;
 
 pub use error::ReplicationError;
-pub use link::gate::{Gate, SITE_REMOTE, SITE_REVISION, site_destination};
 pub use link::remotes::StoredRemote;
 pub use protocol::capability::{Capability, capabilities};
 pub use receive::answer::receive;
 pub use ringfort_objects::history::incarnation;
+pub use state::gate::{Gate, SITE_REMOTE, SITE_REVISION, site_destination};
 
-use link::check_record::CheckRecord;
-use link::record::LinkName;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
 use ringfort_objects::tier_store::TierStores;
+use state::check_record::CheckRecord;
+use state::record::LinkName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,16 +55,16 @@ pub struct Replicator {
     objects: Objects,
     client: SourceClient,
     /// All links to a remote share its connections and its limits.
-    remotes: Arc<ClientCache<link::remotes::Remote>>,
+    remotes: Arc<ClientCache<state::remote::Remote>>,
     check_every: Duration,
     gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
     /// How far this process has compared each link for a planned switch.
-    rounds: Arc<Mutex<BTreeMap<LinkName, mirror::round::Round>>>,
-    wakeups: Arc<send::wakeups::Wakeups>,
+    rounds: Arc<Mutex<BTreeMap<LinkName, state::round::Round>>>,
+    wakeups: Arc<state::wakeups::Wakeups>,
     /// What this process has read of the events that each link has yet to send.
-    tallies: Arc<Mutex<BTreeMap<LinkName, send::backlog::LogTally>>>,
+    tallies: Arc<Mutex<BTreeMap<LinkName, state::log_tally::LogTally>>>,
 }
 
 impl Replicator {
@@ -93,6 +94,13 @@ impl Replicator {
             check_every,
             ..self
         }
+    }
+
+    /// Sets what links to the paired site wait for.
+    #[must_use]
+    pub fn with_gate(self, gate: Arc<dyn Gate>) -> Self {
+        let gate = Some(gate);
+        Self { gate, ..self }
     }
 
     /// How this process reaches other stores.

@@ -1,12 +1,12 @@
 //! What replication says about links and queued keys.
 
 use crate::configure::deletes_versions;
-use crate::link::check_record::CheckRecord;
-use crate::link::record::{
-    LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
-};
 use crate::send::run::PAUSED;
 use crate::send::transfer_queue::Tickets;
+use crate::state::check_record::CheckRecord;
+use crate::state::record::{
+    LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
+};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};

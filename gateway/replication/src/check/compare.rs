@@ -1,13 +1,13 @@
 //! Compares a page of a bucket's keys with the destination's listing. Reads no bodies, and changes nothing there.
 
 use crate::link::Link;
-use crate::link::check_record::CheckRecord;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
-use crate::link::record::LinkName;
 use crate::plain::copy::{is_copy, stored};
 use crate::protocol::message::VersionEntry;
 use crate::ringfort::plan::rename_null;
+use crate::state::check_record::CheckRecord;
+use crate::state::record::LinkName;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
 use ringfort_import::diff::{HistoryDiff, VersionSummary};

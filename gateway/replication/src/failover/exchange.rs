@@ -6,9 +6,9 @@
 use super::commands::{has_rule, peer_of};
 use super::record::Coverage;
 use crate::link::Link;
-use crate::link::record::LinkName;
 use crate::protocol::capability::Capability;
 use crate::receive::request::read_message;
+use crate::state::record::LinkName;
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, incarnation};

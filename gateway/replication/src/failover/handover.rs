@@ -5,8 +5,8 @@
 
 use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
-use crate::link::record::{LinkName, to_position};
 use crate::mirror::round::Delay;
+use crate::state::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator, SITE_REMOTE};

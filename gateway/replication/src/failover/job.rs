@@ -1,7 +1,7 @@
 //! What every gateway does about roles in the background. All of it is safe to do twice, so it needs no lease.
 
 use super::record::ROLES;
-use crate::link::record::{LINKS, LinkName};
+use crate::state::record::{LINKS, LinkName};
 use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;

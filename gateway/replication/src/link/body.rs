@@ -1,8 +1,8 @@
 //! Reads the body of a version for a request.
 
 use crate::link::key::KeyTask;
-use crate::link::line::Cargo;
-use crate::link::remotes::Remote;
+use crate::state::line::Cargo;
+use crate::state::remote::Remote;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use bytes::Bytes;

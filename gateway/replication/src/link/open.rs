@@ -1,8 +1,8 @@
 //! A bucket together with one destination.
 
-use crate::link::line::{promptly, unavailable};
-use crate::link::remotes::Remote;
 use crate::protocol::capability::Capability;
+use crate::state::line::{promptly, unavailable};
+use crate::state::remote::Remote;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use http::header::DATE;
 use parking_lot::Mutex;

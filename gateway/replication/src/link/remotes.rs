@@ -1,7 +1,8 @@
 //! The stores that operators define, and the clients for them.
 
-use crate::link::line::Line;
-use crate::link::record::{LINKS, LinkName};
+use crate::state::line::Line;
+use crate::state::record::{LINKS, LinkName};
+use crate::state::remote::Remote;
 use crate::{ReplicationError, Replicator, SITE_REMOTE, site_destination};
 use parking_lot::Mutex;
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind};
@@ -11,13 +12,11 @@ use ringfort_catalog::{
     DefinitionKind, Definitions, NewDefinition,
 };
 use ringfort_jobs::RateLimiter;
-use ringfort_remote::{BucketVersioning, RemoteConfig, RemoteError, RemoteStore};
+use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
 use ringfort_s3::replication::ReplicationDestination;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 /// How many keys a gateway sends to one remote at once. A small object takes a round trip or two, so this is its pace on a long line.
 pub(crate) const KEYS_AT_ONCE: usize = 256;
@@ -42,17 +41,6 @@ impl Definition for StoredRemote {
         }
         Ok(())
     }
-}
-
-/// A remote that is ready for use.
-pub(crate) struct Remote {
-    pub(crate) store: RemoteStore,
-    pub(crate) definition: RemoteDefinition,
-    pub(crate) limiter: Option<RateLimiter>,
-    pub(crate) slots: Semaphore,
-    pub(crate) line: Line,
-    /// When each destination that is a Ringfort last answered GetBucketVersioning, and how.
-    pub(crate) answers: Mutex<BTreeMap<String, (Instant, BucketVersioning)>>,
 }
 
 impl DefinitionKind for Replicator {
@@ -114,7 +102,7 @@ impl DefinitionKind for Replicator {
         for link in self.catalog.replication_records(LINKS).await? {
             let link = LinkName::parse(&link).filter(|it| it.destination.remote == head.name);
             if let Some(link) = link
-                && let Err(error) = crate::link::line::promptly(self.abort_uploads(&link)).await
+                && let Err(error) = crate::state::line::promptly(self.abort_uploads(&link)).await
             {
                 tracing::warn!(%link, %error, "uploads stay open at a remote that is removed");
                 break;

@@ -2,7 +2,7 @@
 //!
 //! Only an enabled rule makes its account a writer: a disabled one needs no right to its destination.
 
-use crate::link::record::{LINKS, LinkIncarnation, LinkName};
+use crate::state::record::{LINKS, LinkIncarnation, LinkName};
 use crate::{ReplicationError, Replicator};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;

@@ -3,8 +3,8 @@
 use crate::check::compare::to_entry;
 use crate::link::Link;
 use crate::link::key::KeyTask;
-use crate::link::record::{LinkName, MINUTE_MS};
 use crate::receive::survey::was_exchanged;
+use crate::state::record::{LinkName, MINUTE_MS};
 use crate::tasks::run_all;
 use crate::{Capability, ReplicationError, Replicator, site_destination};
 use futures_util::FutureExt as _;

@@ -2,8 +2,8 @@
 
 use crate::check::compare::SUSPECTS_MAX;
 use crate::link::Link;
-use crate::link::record::{LinkName, hash_of};
 use crate::send::transfer_queue::TransferQueue;
+use crate::state::record::{LinkName, hash_of};
 use crate::tasks::run_all;
 use crate::{Capability, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;

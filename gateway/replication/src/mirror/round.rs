@@ -2,7 +2,7 @@
 
 use super::differences::{Differing, Mismatch};
 use crate::check::compare::SUSPECTS_MAX;
-use crate::link::record::LinkIncarnation;
+use crate::state::round::Round;
 use crate::status::SurveyedLink;
 use crate::{Capability, ReplicationError, Replicator};
 use ringfort_rewrite::Rewrites;
@@ -21,17 +21,6 @@ pub(crate) enum Delay {
     Refused(String),
     Blocked(String),
     Waiting(String),
-}
-
-#[derive(Clone)]
-pub(crate) struct Round {
-    /// Those of the link and of the follower.
-    incarnations: (LinkIncarnation, Option<String>),
-    /// The key before the next page. It stays before the last, which every try compares.
-    after: Option<String>,
-    /// How many of the recorded erasures it has allowed for.
-    erasures: usize,
-    continued: Instant,
 }
 
 impl Replicator {

@@ -6,8 +6,8 @@
 use crate::ReplicationError;
 use crate::link::body::{BodyRange, IDLE_ROUNDS_MAX, PIECES_AT_ONCE};
 use crate::link::key::KeyTask;
-use crate::link::line::{Cargo, Room};
 use crate::plain::upload_record::OpenUpload;
+use crate::state::line::{Cargo, Room};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::HeaderMap;
 use ringfort_catalog::failure::OperationError;

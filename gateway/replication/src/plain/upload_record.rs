@@ -4,7 +4,7 @@
 
 use crate::link::key::KeyTask;
 use crate::link::mode::Mode;
-use crate::link::record::{LinkName, hash_of};
+use crate::state::record::{LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use http::HeaderMap;
 use ringfort_catalog::{Catalog, CatalogError};

@@ -6,10 +6,10 @@
 use crate::ReplicationError;
 use crate::link::body::{BodyRange, IDLE_ROUNDS_MAX, PIECES_AT_ONCE};
 use crate::link::key::KeyTask;
-use crate::link::line::{Cargo, Room, unavailable};
 use crate::protocol::capability::Capability;
 use crate::protocol::message::VersionPosition;
 use crate::protocol::piece::PieceMessage;
+use crate::state::line::{Cargo, Room, unavailable};
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ObjectVersion;

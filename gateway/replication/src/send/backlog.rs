@@ -3,9 +3,10 @@
 //! They wait in two places: in the events after the feed's cursor, and in the transfer queue. Each process reads a batch of events
 //! once, and remembers its bytes.
 
-use crate::link::record::{LinkName, hash_of};
 use crate::send::transfer_queue::{Tickets, bytes_of};
 use crate::send::transfers::TransferRecord;
+use crate::state::log_tally::{BatchBytes, LogTally};
+use crate::state::record::{LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -13,59 +14,16 @@ use ringfort_admin_api::replication::Backlog;
 use ringfort_catalog::{Batch, Bucket};
 use ringfort_feed::SubscriptionStatus;
 use ringfort_objects::history::WHOLE_BYTES;
-use ringfort_ring::id::Era;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
-use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// How many batches one status reads, and how many a process remembers for a link.
 const READS_MAX: u64 = 512;
 const BATCHES_MAX: u64 = 100_000;
 const READS_AT_ONCE: usize = 16;
-/// The cursor's pace is that of the last half minute, and counts once it was watched for a while.
-const PACE_OVER: Duration = Duration::from_secs(30);
-const PACE_AFTER: Duration = Duration::from_secs(2);
-
-/// The new objects in a batch.
-#[derive(Default)]
-struct BatchBytes {
-    small: u64,
-    /// With the hash of each key. The stored cursor lags, so these may have tickets already.
-    large: Vec<(String, u64)>,
-}
-
-/// What a process knows about the events after a link's cursor.
-#[derive(Default)]
-pub(crate) struct LogTally {
-    log: Option<(BucketId, Era)>,
-    batches: BTreeMap<u64, BatchBytes>,
-    /// Where the cursor was, since the link has been behind.
-    cursors: VecDeque<(Instant, u64)>,
-}
 
 impl LogTally {
-    /// Forgets what the cursor has passed, and returns the first batch that is not counted.
-    fn advance(&mut self, log: (BucketId, Era), cursor: u64, now: Instant) -> u64 {
-        if self.log != Some(log) {
-            *self = Self {
-                log: Some(log),
-                ..Self::default()
-            };
-        }
-        self.batches = self.batches.split_off(&cursor);
-        self.cursors.retain(|it| now - it.0 <= PACE_OVER);
-        self.cursors.push_back((now, cursor));
-        let counted = self
-            .batches
-            .keys()
-            .zip(cursor..)
-            .take_while(|it| *it.0 == it.1);
-        cursor + counted.count() as u64
-    }
-
     fn bytes(&self, tickets: &Tickets) -> u64 {
         let mut bytes = 0_u64;
         for (number, batch) in &self.batches {
@@ -77,15 +35,6 @@ impl LogTally {
             bytes = large.fold(bytes.saturating_add(batch.small), u64::saturating_add);
         }
         bytes
-    }
-
-    /// How long so many batches take at the cursor's pace.
-    fn estimate_ms(&self, batches: u64) -> Option<u64> {
-        let (first, last) = (self.cursors.front()?, self.cursors.back()?);
-        let watched = Some(last.0 - first.0).filter(|it| *it >= PACE_AFTER)?;
-        let passed = last.1.checked_sub(first.1)?;
-        let estimate_ms = (watched.as_millis() * u128::from(batches)).checked_div(passed.into())?;
-        estimate_ms.try_into().ok()
     }
 }
 
@@ -207,23 +156,4 @@ fn count(events: &[KeyEvent], bucket: &Bucket, name: &LinkName) -> BatchBytes {
         }
     }
     bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_cursor_that_was_seen_to_move_gives_an_estimate() {
-        let (mut tally, began) = (LogTally::default(), Instant::now());
-        let mut estimate_ms = |seconds, cursor| {
-            let now = began + Duration::from_secs(seconds);
-            tally.advance((BucketId([1; 16]), Era(0)), cursor, now);
-            tally.estimate_ms(100)
-        };
-        assert_eq!(estimate_ms(0, 0), None);
-        assert_eq!(estimate_ms(5, 0), None);
-        assert_eq!(estimate_ms(10, 50), Some(20_000));
-        assert_eq!(estimate_ms(39, 50), None);
-    }
 }

@@ -6,5 +6,4 @@ pub(crate) mod run;
 mod settle;
 pub(crate) mod transfer_queue;
 mod transfers;
-pub(crate) mod wakeups;
 mod worker;

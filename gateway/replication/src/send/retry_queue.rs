@@ -4,7 +4,7 @@
 //! that a run needs. Deletions that do not fit into a key's register go into further ones, its *overflow*.
 
 use crate::link::key::KeyWork;
-use crate::link::record::{LinkIncarnation, LinkName, hash_of};
+use crate::state::record::{LinkIncarnation, LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError};

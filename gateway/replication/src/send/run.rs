@@ -5,17 +5,17 @@
 
 use crate::error::shorten;
 use crate::link::Link;
-use crate::link::check_record::{CheckRecord, REPLACED};
 use crate::link::key::KeyWork;
 use crate::link::reason::SyncReason;
-use crate::link::record::{
-    LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest,
-};
 use crate::link::remotes::KEYS_AT_ONCE;
 use crate::protocol::capability::Capability;
 use crate::send::retry_queue::RetryQueue;
 use crate::send::settle::{LinkRun, Origin};
 use crate::send::transfer_queue::TransferQueue;
+use crate::state::check_record::{CheckRecord, REPLACED};
+use crate::state::record::{
+    LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest,
+};
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use futures_util::FutureExt as _;

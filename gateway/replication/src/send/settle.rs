@@ -5,13 +5,13 @@
 use crate::error::shorten;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
-use crate::link::line::promptly;
 use crate::link::mode::Mode;
-use crate::link::record::{LinkIncarnation, LinkName, hash_of, to_position};
 use crate::protocol::capability::Capability;
 use crate::send::retry_queue::{RetryEntry, RetryQueue};
 use crate::send::transfer_queue::{Ticket, TransferQueue};
-use crate::send::wakeups::Task;
+use crate::state::line::promptly;
+use crate::state::record::{LinkIncarnation, LinkName, hash_of, to_position};
+use crate::state::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use parking_lot::Mutex;

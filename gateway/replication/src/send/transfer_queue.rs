@@ -6,8 +6,8 @@
 
 use crate::Replicator;
 use crate::link::key::KeyWork;
-use crate::link::record::{LinkName, hash_of};
 use crate::send::retry_queue::{RECORD_BYTES_MAX, RetryEntry, split};
+use crate::state::record::{LinkName, hash_of};
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::{Catalog, CatalogError};
@@ -453,7 +453,7 @@ fn merge(mut one: KeyWork, other: KeyWork) -> KeyWork {
 mod tests {
     use super::*;
     use crate::link::reason::SyncReason;
-    use crate::link::record::LinkIncarnation;
+    use crate::state::record::LinkIncarnation;
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
 

@@ -1,10 +1,10 @@
 //! What runs links: the feed, for events, and a shared job, for passes, retries, transfers and checks.
 
 use crate::configure::deletes_versions;
-use crate::link::check_record::CheckRecord;
-use crate::link::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
 use crate::send::run::{LEASE, PAUSED};
-use crate::send::wakeups::Task;
+use crate::state::check_record::CheckRecord;
+use crate::state::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
+use crate::state::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
 use ringfort_admin_api::replication::LinkInfo;

@@ -1,6 +1,6 @@
 //! The kinds of work at a link, and how one part of a process starts another's at once.
 
-use crate::link::record::LinkName;
+use crate::state::record::LinkName;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tokio::sync::Notify;
@@ -16,8 +16,8 @@ pub(crate) enum Task {
 /// Work that this process has just made, and that need not wait for the next survey.
 #[derive(Default)]
 pub(crate) struct Wakeups {
-    pub(super) items: Mutex<BTreeSet<(LinkName, Task)>>,
-    pub(super) added: Notify,
+    pub(crate) items: Mutex<BTreeSet<(LinkName, Task)>>,
+    pub(crate) added: Notify,
 }
 
 impl Wakeups {

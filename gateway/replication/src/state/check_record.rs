@@ -3,7 +3,7 @@
 //! Each check compares one page, and the next one goes on from there. Any page can add faults, but only a *round* over all keys,
 //! without a hole, takes them away.
 
-use crate::link::record::LinkIncarnation;
+use crate::state::record::LinkIncarnation;
 use ringfort_admin_api::replication::{CopyEvidence, CopyFaults};
 use serde::{Deserialize, Serialize};
 

@@ -1,10 +1,8 @@
 //! Holds a link to the paired site back until that site has every revocation. `ringfort-site` decides when it has.
 
-use crate::Replicator;
 use futures_util::future::BoxFuture;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_s3::replication::ReplicationDestination;
-use std::sync::Arc;
 
 pub use ringfort_admin_api::site::SITE_REMOTE;
 
@@ -33,14 +31,5 @@ pub fn site_destination(bucket: &Bucket) -> ReplicationDestination {
     ReplicationDestination {
         remote: SITE_REMOTE.to_owned(),
         bucket: bucket.name.as_str().to_owned(),
-    }
-}
-
-impl Replicator {
-    /// Sets what links to the paired site wait for.
-    #[must_use]
-    pub fn with_gate(self, gate: Arc<dyn Gate>) -> Self {
-        let gate = Some(gate);
-        Self { gate, ..self }
     }
 }

@@ -1,7 +1,7 @@
 //! Sends bodies to a remote within its [`Window`], and tells it how they fare.
 
 use crate::ReplicationError;
-use crate::link::window::{Lane, Window};
+use crate::state::window::{Lane, Window};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_remote::{Payload, RemoteError};
