@@ -10,9 +10,8 @@ use ringfort_admin_api::backup::{
     SavedObject, SavedRegister, first_batch_len,
 };
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_coordinator::{
-    AfterVersion, BucketRef, Coordinator, ListQuery, ReadError, VersionQuery,
-};
+use ringfort_coordinator::{AfterVersion, BucketRef, Coordinator, ListQuery, ReadError};
+use ringfort_objects::walk::VersionWalk;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
@@ -216,20 +215,13 @@ async fn rows(
         Some((key, Some(id))) => AfterVersion::Version(key, id),
         Some((key, None)) => AfterVersion::Key(After::Prefix(format!("{key}\0"))),
     };
-    let query = VersionQuery {
-        prefix: String::new(),
-        after,
-        delimiter: None,
-        limit: PAGE,
-    };
-    let mut page = coordinator.list_versions(bucket, &query).await?;
-    let name = |key: String, id| Some(String::from(ObjectKey::parse(key)?.row_of(id)));
-    let next = page.next.take().and_then(|(key, id)| name(key, id?));
-    let rows = page.take_versions().filter_map(|it| {
-        let is_latest = it.is_latest;
-        name(it.key, it.version.id).map(|name| Listed { name, is_latest })
+    let walk = VersionWalk::new(coordinator, bucket, PAGE);
+    let (versions, next) = walk.versions(after).await?;
+    let rows = versions.into_iter().map(|it| Listed {
+        name: it.key.row_of(it.version.id).into(),
+        is_latest: it.is_latest,
     });
-    Ok((rows.collect(), next))
+    Ok((rows.collect(), next.map(|(key, id)| key.row_of(id).into())))
 }
 
 fn in_text(ballot: Ballot) -> String {
