@@ -25,7 +25,6 @@ use std::process::ExitCode;
 const NAME_CHARS_MAX: usize = 80;
 /// More than a page has keys, and few enough for one request.
 const RECEIPTS_MAX: usize = 4_000;
-const NO_RECEIPTS: &str = "the changes are saved, but this server cannot limit a discard to them: upgrade it, or run --discard without --fetch";
 
 #[derive(Args)]
 pub(crate) struct UnsentArgs {
@@ -78,9 +77,6 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
             fetch_all(&client, &bucket, &mut found, &folder).await?;
         }
         if args.discard && !found.is_empty() && is_clean(&found) {
-            if args.fetch.is_some() && found.iter().any(|it| it.change.receipt.is_empty()) {
-                return Err(Failure::failed(NO_RECEIPTS));
-            }
             let discarded = list(&args, &bucket, Some(&found)).await?;
             if args.fetch.is_none() || !is_clean(&discarded) {
                 found = discarded;
@@ -115,8 +111,11 @@ async fn list(
     earlier: Option<&[Entry]>,
 ) -> Result<Vec<Entry>, Failure> {
     let (mut entries, mut after) = (Vec::new(), None::<String>);
+    // 0.4.0 gives no receipts, and takes none.
+    let has_receipts = |all: &[Entry]| all.iter().any(|it| !it.change.receipt.is_empty());
+    let fetched = earlier.filter(|all| args.fetch.is_some() && has_receipts(all));
     loop {
-        let saved = earlier.filter(|_| args.fetch.is_some()).map(|all| {
+        let saved = fetched.map(|all| {
             let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());
             let keys = all[start..].chunk_by(|one, next| one.change.key == next.change.key);
             let receipts = keys.map(|it| it[0].change.receipt.clone());
