@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
@@ -78,7 +78,7 @@ def loop_device(file: Path) -> Iterator[str]:
 
 
 @contextmanager
-def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES) -> Iterator[Disk]:
+def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES, mkfs_flags: Sequence[str] = ()) -> Iterator[Disk]:
     if os.geteuid() != 0:
         sys.exit("an emulated disk needs mounts and a loop device: run this as root")
     with tempfile.TemporaryDirectory(prefix="ringfort-disk-") as folder, ExitStack() as undo:
@@ -87,7 +87,7 @@ def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES) -> Iterator[Disk]:
             path.touch()
             os.truncate(path, size)
         run("cc", "-O1", "-Wall", "-Wextra", "-o", program, *Path(__file__).with_name("emulator").glob("*.c"), "-lm")
-        run("mkfs.ext4", "-q", "-m0", "-b4096", "-E", "lazy_itable_init=1,lazy_journal_init=1", image)
+        run("mkfs.ext4", "-q", "-m0", "-b4096", "-E", "lazy_itable_init=1,lazy_journal_init=1", *mkfs_flags, image)
         # In its own session, so that it outlives a Ctrl-C until the file system is unmounted.
         emulator = undo.enter_context(subprocess.Popen([program, served, image, counters], stdout=subprocess.PIPE, start_new_session=True))
         undo.callback(emulator.kill)

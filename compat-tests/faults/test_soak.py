@@ -96,6 +96,8 @@ def test_a_problem_is_false_unless_a_fault_explains_it():
     wrong = [true | {"about": "n3"}, true | {"code": "versions-lost"}]
     assert false_reports([true, note, *wrong], [Disturbance("kill-node", ["node-silent"], "n2", 0)]) == wrong
     assert false_reports([true, note], []) == [true]
+    disks = [true | {"code": "disk-closed", "what": f"Disk 1 of node {node} takes no writes."} for node in ("n2", "n3")]
+    assert false_reports(disks, [Disturbance("wipe-disk", ["disk-closed"], "n2", 0)]) == disks[1:]
 
 
 @pytest.fixture

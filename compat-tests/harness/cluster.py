@@ -230,11 +230,11 @@ class Cluster:
         assert done.returncode in codes, f"{args[:2]} exited {done.returncode}: {done.stderr[-2000:]}"
         return json.loads(done.stdout)
 
-    def admin(self, *args, asked=0, timeout_seconds=60):
+    def admin(self, *args, asked=0, timeout_seconds=60, codes=(0,)):
         """One command of the admin API, asked of a node, with its JSON answer."""
         return self.run(
             *args, "--json", "--admin-endpoint", f"http://{self.node_admin[asked]}", "--admin-token", self.admin_token,
-            timeout_seconds=timeout_seconds,
+            timeout_seconds=timeout_seconds, codes=codes,
         )  # fmt: skip
 
     def status(self, asked=0):

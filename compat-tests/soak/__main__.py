@@ -90,7 +90,9 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     journal.began, cpu_began = time.monotonic(), cpu_seconds(deployment)
     with in_background(workload, doctor, samples, options), journal.checking("a round"):
         for turn in itertools.count():
-            time.sleep(max(0, min(duration, (turn + 0.3) * interval) - journal.now()))
+            # Even late rounds leave a pause, for samples and for reports that no fault excuses.
+            due = max((turn + 0.3) * interval, journal.now() + interval / 4)
+            time.sleep(max(0, min(duration, due) - journal.now()))
             if journal.now() >= duration:
                 break
             if (progress := journal.now() / (duration * FILLING_SHARE)) <= 1:

@@ -42,13 +42,16 @@ SETTINGS = STORAGE | {
     "lifecycle-day": f"{DAY_SECONDS}s",
     "allow-sse-c-over-http": "true",
 }
+# Jobs that run so often would use up their tenth of a spinning disk's time. This gives them four tenths.
+SPINNING_SETTINGS = SETTINGS | {"background-floor-mib": "128"}
 
 
 class Deployment:
     def __init__(self, folder: Path, disk_mib: int, has_spinning_disk: bool, reports: Path) -> None:
         self.folder, self.disk_bytes, self.has_spinning_disk, self.reports = folder, disk_mib * MIB, has_spinning_disk, reports
         self.exported_keys = folder / "exported.keys"
-        variables = {f"RINGFORT_{name.upper().replace('-', '_')}": value for name, value in SETTINGS.items()}
+        settings = SPINNING_SETTINGS if has_spinning_disk else SETTINGS
+        variables = {f"RINGFORT_{name.upper().replace('-', '_')}": value for name, value in settings.items()}
         self.cluster = Cluster(folder=folder, settings=variables)
         flags = [f"--{name}={value}" for name, value in STORAGE.items()]
         # `remote` is the destination of replication. `cold` has the tier, and the source of imports.

@@ -30,8 +30,8 @@ class SpinningDisk:
         folder.mkdir(parents=True, exist_ok=True)
         self.folder, size = folder, mib << 20
         with ExitStack() as undo:
-            # A tenth more is enough for ext4's own structures. A file takes what they leave of it.
-            self.device = undo.enter_context(emulated_disk("spinning", (mib + mib // 10) << 20))
+            # A tenth more is enough for ext4's own structures. A file takes what they leave of it. Few inodes are soon used up.
+            self.device = undo.enter_context(emulated_disk("spinning", (mib + mib // 10) << 20, [f"-N{2 * mib}"]))
             (self.device.path / "disk").mkdir(mode=0o700)
             run("mount", "--bind", self.device.path / "disk", folder)
             undo.callback(when_free, lambda: run("umount", folder))

@@ -16,10 +16,11 @@ PERIOD_SECONDS = 5
 
 
 def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbance]) -> list[Finding]:
-    """The problems that none of these disturbances explains. A problem of a node must name the one that was hit."""
+    """The problems that none of these disturbances explains. A problem of a node or a disk must name the node that was hit."""
 
     def explains(disturbance: Disturbance, finding: Finding) -> bool:
         is_about_another = finding["code"].startswith("node-") and disturbance.process not in (finding["about"], EACH)
+        is_about_another |= finding["code"].startswith("disk-") and f" of node {disturbance.process} " not in finding["what"]
         return finding["code"] in disturbance.problems and not is_about_another
 
     return [it for it in findings if it["is_problem"] and not any(explains(disturbance, it) for disturbance in disturbances)]

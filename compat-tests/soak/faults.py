@@ -62,7 +62,8 @@ def rotten(deployment: Deployment, node: str, draws: random.Random) -> Iterator[
             records = [it for it in records_of(path) if it.kind in (ROW, CHUNK) and it.payload_at < it.end]
             for record in draws.sample(records, min(len(records), 2)):
                 flip(path, draws.randrange(record.payload_at, record.end), draws.randrange(8))
-    deployment.cluster.admin("verify", "--node", node)
+    # `doctor` judges by the last finished pass.
+    deployment.cluster.admin("verify", "--node", node, "--wait", codes=(1,))
     yield
     deployment.cluster.admin("scrub", "--node", node, "--wait")
 
@@ -138,19 +139,21 @@ class Fault:
 
 NODE_AWAY = ("node-silent", "node-missed", "node-flaps", "partitions-short", "control-without-margin", "garbage-waits", "layout-behind")
 NODE_FAILS = (*NODE_AWAY, "node-cut-off", "job-failing", "process-crashing")
+# After a start, a disk takes no writes until the control set has confirmed or replaced it.
+NODE_RESTARTS = (*NODE_FAILS, "disk-closed")
 DISK_REFUSES = ("partitions-short", "repair-stalled", "job-failing")
 FAULTS = {
-    "kill-node": Fault(killed, ["n2", "n3"], ["node-silent"], NODE_FAILS),
+    "kill-node": Fault(killed, ["n2", "n3"], ["node-silent"], NODE_RESTARTS),
     "pause-node": Fault(paused, ["n1", "n2", "n3"], ["node-silent"], NODE_FAILS),
     "kill-gateway": Fault(killed, ["g2"], [], ["gateway-silent", "process-crashing"]),
     "pause-gateway": Fault(paused, ["g1", "g2"], ["gateway-silent"], [], SHOWS_SECONDS + 10),
-    "wipe-disk": Fault(wiped, ["n2", "n3"], ["disk-gone"], NODE_FAILS),
+    "wipe-disk": Fault(wiped, ["n2", "n3"], ["disk-gone"], NODE_RESTARTS),
     "flip-bits": Fault(rotten, ["n1", "n2", "n3"], ["rot-unmended"]),
     "fill-disk": Fault(filled, ["n2", "n3"], ["disk-full", "disk-nearly-full"], DISK_REFUSES),
     "stop-remote": Fault(killed, ["remote"], ["replication-failing"]),
     "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing", "clone-waiting", "requests-failing"]),
     "stop-webhook": Fault(killed, ["webhook"], ["feed-failing"]),
-    "crash-loop": Fault(crashing, ["n2", "n3"], ["process-crashing"], (*NODE_FAILS, "disk-closed", "views-differ")),
+    "crash-loop": Fault(crashing, ["n2", "n3"], ["process-crashing"], (*NODE_RESTARTS, "views-differ")),
     "no-inodes": Fault(lambda it, node, _: it.disks[node].without_inodes(), ["n2", "n3"], ["folder-unwritable"], DISK_REFUSES),
     "clock-ahead": Fault(ahead, ["g2"], ["clocks-astray"], ["probe-failing", "requests-failing", "job-failing"], SHOWS_SECONDS + 10),
     "rolling-restart": Fault(restarted_in_turn, [EACH], [], (*NODE_AWAY, "views-differ")),
