@@ -29,7 +29,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 const COMPARE_MAX: Duration = Duration::from_secs(10);
 /// How long a successor is asked again whether it has taken over.
 const CONFIRM_MAX: Duration = Duration::from_secs(15);
-const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete: run `ringfort layout apply --level 5` at both sites";
+const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete, so erased objects may be back and copies may have weaker encryption: run `ringfort layout apply --level 5` at both sites";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 impl Replicator {

@@ -69,10 +69,24 @@ impl Causes {
         }
     }
 
+    /// Rules can only hide a current object, only while they are set, and not behind a kept copy.
+    fn may_have_expired(&self, key: &str, views: [&View; 2]) -> bool {
+        let (rules, current) = (
+            Question::Setting("lifecycle"),
+            Question::Current(key.to_owned()),
+        );
+        let newest = views[1].history(key).last();
+        let newest = newest.map(|id| (key.to_owned(), id.clone()));
+        self.may_expire_current(key)
+            && views.iter().any(|it| it.answer(&rules).contains(BRIEF))
+            && views[1].answer(&current).is_empty()
+            && newest.is_none_or(|it| views[0].has(&it) || !self.kept.contains(&it))
+    }
+
     /// A key shows something else only if one site lacks the other's newest version, and each such version needs its cause.
     fn explain_current(&self, key: &str, views: [&View; 2]) -> Option<Exemption> {
         let mut cause = self
-            .may_expire_current(key)
+            .may_have_expired(key, views)
             .then_some(Exemption::RulesRunApart);
         for id in views.iter().filter_map(|it| it.history(key).last()) {
             let name = (key.to_owned(), id.clone());
@@ -133,6 +147,24 @@ impl Causes {
 mod tests {
     use super::*;
     use Exemption::OlderCopyKept;
+
+    #[test]
+    fn rules_explain_only_an_object_that_they_may_have_hidden() {
+        let causes = Causes {
+            features: [Feature::Lifecycle].into(),
+            ..Causes::default()
+        };
+        let is_explained = |rules: &str, before: &[&str], after: &[&str]| {
+            let mut before = View::of_key(BRIEF, before);
+            before.add(Question::Setting("lifecycle"), rules);
+            let after = View::of_key(BRIEF, after);
+            causes.explain_current(BRIEF, [&before, &after]).is_some()
+        };
+        assert!(is_explained(BRIEF, &["a"], &[]));
+        assert!(!is_explained("404", &["a"], &[]));
+        assert!(!is_explained(BRIEF, &[], &["a"]));
+        assert!(!is_explained(BRIEF, &["a", "b"], &["a"]));
+    }
 
     #[test]
     fn a_kept_copy_explains_only_itself() {

@@ -181,7 +181,7 @@ impl View {
         Ok(())
     }
 
-    fn add(&mut self, question: Question, fact: &str) {
+    pub(super) fn add(&mut self, question: Question, fact: &str) {
         let answer = self.answers.entry(question).or_default();
         if !answer.is_empty() {
             answer.push_str("; ");
