@@ -19,10 +19,12 @@ use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// A copy that catches up within this time is close enough to stop writes.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+/// How long writes wait for members that do not answer.
+const SETTLE_MAX: Duration = Duration::from_secs(5);
 /// How long writes wait for the rest.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// How long one try compares keys.
@@ -236,6 +238,7 @@ impl Replicator {
         });
         let fences = fences.collect();
         let fenced = all_of(buckets, run_all(fences).await)?;
+        self.settle_all(&fenced).await;
         if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, is_forced).await? {
             return Ok(Some(Delay::Blocked(format!(
                 "the last changes did not arrive in time, so writes go on here: {behind}"
@@ -249,6 +252,27 @@ impl Replicator {
         let handovers = handovers.collect();
         all_of(buckets, run_all(handovers).await)?;
         Ok(None)
+    }
+
+    /// Decides the writes that the fences have met half-way, or a repair could choose one after the drain. That needs every member.
+    /// Nobody has acknowledged these writes, so a member that is down does not prevent the switch.
+    #[boxed]
+    async fn settle_all(&self, fenced: &[Arc<Bucket>]) {
+        let end = Instant::now() + SETTLE_MAX;
+        let settled = fenced.iter().map(|bucket| {
+            async move {
+                let settled = self.catalog.coordinator().settle_earlier_writes(bucket.reference);
+                let error = match timeout_at(end, settled).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(error)) => error.to_string(),
+                    Err(elapsed) => elapsed.to_string(),
+                };
+                tracing::warn!(bucket = bucket.name.as_str(), %error, "a write that failed during the switch may appear only at this site; `ringfort replication unsent` then lists it");
+            }
+            .boxed()
+        });
+        let settled = settled.collect();
+        run_all(settled).await;
     }
 
     #[boxed]
