@@ -67,6 +67,8 @@ struct State {
     unanswered: BTreeSet<&'static str>,
     /// Requests of these names take this much longer.
     delays: BTreeMap<&'static str, Duration>,
+    /// Requests to these nodes take this much longer.
+    slow_nodes: BTreeMap<NodeId, Duration>,
     /// Whether listings take long, and see little.
     is_list_slow: bool,
     rows_per_page: Option<u32>,
@@ -95,6 +97,7 @@ impl Network {
             liar: Liar::default(),
             unanswered: BTreeSet::new(),
             delays: BTreeMap::new(),
+            slow_nodes: BTreeMap::new(),
             is_list_slow: false,
             rows_per_page: None,
             accept_jitter_ms: 0,
@@ -144,6 +147,11 @@ impl Network {
         self.state.lock().delays.insert(request, delay);
     }
 
+    /// Requests to this node take longer from now on, so majorities form without it.
+    pub fn slow_down(&self, node: NodeId, delay: Duration) {
+        self.state.lock().slow_nodes.insert(node, delay);
+    }
+
     /// A listing looks at one row a second from now on, as if there were millions of them.
     pub fn list_slowly(&self) {
         self.state.lock().is_list_slow = true;
@@ -170,6 +178,7 @@ impl Network {
         state.cuts.clear();
         state.unanswered.clear();
         state.delays.clear();
+        state.slow_nodes.clear();
         state.is_list_slow = false;
     }
 

@@ -111,7 +111,8 @@ impl Network {
         if self.end(to, route).is_none() && !self.is_cut(from, to) {
             return Err(CallError::Unreachable("not connected".to_owned()));
         }
-        sleep(fate.there).await;
+        let slowness = self.state.lock().slow_nodes.get(&to).copied();
+        sleep(fate.there + slowness.unwrap_or_default()).await;
         if fate.is_request_lost || self.is_cut(from, to) {
             return self.silence(fate).await;
         }

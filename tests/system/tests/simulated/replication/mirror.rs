@@ -807,3 +807,76 @@ fn a_forced_switch_passes_a_deletion_that_was_refused_in_the_background() {
         assert_eq!(there.read("key").await, "x");
     });
 }
+
+const HALF_DONE: [&str; 4] = ["a", "b", "c", "d"];
+
+fn cut_gateways_from(site: &Site, node: usize) {
+    let node = site.cluster.machines[node].lock().id;
+    for gateway in &site.cluster.gateways.0 {
+        site.cluster.world.network.cut(gateway.lock().id(), node);
+    }
+}
+
+/// Switches while writes lie only on the first node, which is slow or away. Afterwards, reads choose what is left of them.
+async fn switch_amid_writes(here: &Site, there: &Site, is_away: bool) {
+    pair(here, there).await;
+    here.send("PUT /bucket/warm", "x").await;
+    here.catch_up().await;
+    let (network, writer) = (&here.cluster.world.network, &here.cluster.gateways.0[1]);
+    let [holder, others @ ..] = [0, 1, 2].map(|at: usize| here.cluster.machines[at].lock().id);
+    network.delay("Accept", Duration::from_millis(200));
+    let interrupt = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        for node in others {
+            network.cut(writer.lock().id(), node);
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+    let lines = HALF_DONE.map(|key| format!("PUT /bucket/{key}"));
+    let writes = futures_util::future::join_all(lines.iter().map(|it| here.send(it, "late")));
+    tokio::select! {
+        biased;
+        () = interrupt => writer.lock().crash(),
+        ids = writes => panic!("a minority has acknowledged {ids:?}"),
+    }
+    network.mend();
+    writer.lock().start();
+    // No repair may come before the switch.
+    for node in others {
+        network.cut(holder, node);
+        network.cut(node, holder);
+    }
+    match is_away {
+        true => cut_gateways_from(here, 0),
+        false => network.slow_down(holder, Duration::from_millis(100)),
+    }
+    pass_seconds(3).await;
+    switch(here, false).await.unwrap();
+    network.mend();
+    pass_seconds(3).await;
+    cut_gateways_from(here, 2);
+    for key in HALF_DONE {
+        here.read(key).await;
+    }
+    network.mend();
+    settle(there).await;
+}
+
+#[test]
+fn a_switch_decides_a_write_that_lies_on_one_replica() {
+    on_sites(false, async |here, there| {
+        switch_amid_writes(&here, &there, false).await;
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn a_write_on_a_replica_that_has_missed_the_switch_is_reported() {
+    on_sites(false, async |here, there| {
+        switch_amid_writes(&here, &there, true).await;
+        assert_eq!(unsent(&here, false).await.unwrap(), HALF_DONE);
+        let replicator = there.replicator();
+        replicator.check_copies("bucket", None).await.unwrap();
+        assert_eq!(there.link().await.evidence.unwrap().extra_keys, 4);
+    });
+}
