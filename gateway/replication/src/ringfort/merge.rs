@@ -123,13 +123,25 @@ impl KeyTask<'_> {
             if !self.is_owed(&exchange, (index, version), &held).await? {
                 continue;
             }
-            let rivals = placement::rivals(&ranks, index, &exchange.there.versions);
+            let mut rivals = placement::rivals(&ranks, index, &exchange.there.versions);
             if is_partial && rivals.start < exchange.there.versions.len() {
                 return Ok(false);
             }
             if sent.is_empty() {
                 let rest = versions[index..].iter().map(|it| it.position).collect();
                 link.announce(rest).await?;
+            }
+            // It must not become current at a follower that removed the newest version while it led. So that one goes first.
+            let (last, there) = (versions.len() - 1, &exchange.there);
+            let is_exposed = link.is_pair() && index < last && rivals.end == there.versions.len();
+            let is_known =
+                exchange.present.contains(&ids[last]) || there.merges.has_withdrawn(&ids[last]);
+            if is_exposed && !is_known && versions[last].has_original_id {
+                let (newest, held) = ((last, &versions[last]), self.held(&versions[last]).await?);
+                if !self.is_owed(&exchange, newest, &held).await? {
+                    self.send_among(&mut exchange, newest, held, rivals).await?;
+                    rivals = placement::rivals(&ranks, index, &exchange.there.versions);
+                }
             }
             if self
                 .send_among(&mut exchange, (index, version), held, rivals)

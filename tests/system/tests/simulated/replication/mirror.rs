@@ -410,6 +410,33 @@ fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
 }
 
 #[test]
+fn a_kept_change_stays_behind_a_marker_that_the_follower_has_removed() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/other", "x").await;
+        pair(&here, &there).await;
+        here.wire.cut();
+        here.send("PUT /bucket/key", "unsent").await;
+        pass_seconds(3).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        let object = there.send("PUT /bucket/key", "later").await;
+        let marker = there.send("DELETE /bucket/key", "").await;
+        settle(&there).await;
+        // As lifecycle rules would.
+        erase(&there, "key", &object).await;
+        erase(&there, "key", &marker).await;
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        for site in [&here, &there] {
+            assert_eq!(site.read("key").await, "NoSuchKey");
+        }
+        assert_eq!(there.history().await.len(), 3);
+    });
+}
+
+#[test]
 fn an_expiry_reaches_the_site_that_wrote_the_object() {
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", "x").await;
