@@ -31,9 +31,9 @@ impl Link {
         body: Option<Payload>,
     ) -> Result<T, ReplicationError> {
         let revision = match (operation, &self.gate) {
-            (ReplicaOperation::Object | ReplicaOperation::Marker, _) => self.pass_gate().await?,
+            (ReplicaOperation::List | ReplicaOperation::Piece, _) => None,
             (ReplicaOperation::Role, Some(gate)) => gate.peer_revision().await?,
-            _ => None,
+            _ => self.pass_gate().await?,
         };
         let revision = revision.map(|it| it.to_string());
         let (encoded, body) = (

@@ -436,6 +436,24 @@ fn a_kept_change_stays_behind_a_marker_that_the_follower_has_removed() {
     });
 }
 
+/// Only the gate tells a request the follower's revision.
+#[test]
+fn labels_and_erasures_pass_the_gate_like_versions() {
+    on_sites(false, async |here, there| {
+        let old = here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        pair_with(&here, &there, true).await;
+        here.wire.requests.lock().clear();
+        here.send("PUT /bucket/key?tagging", TAGS).await;
+        erase(&here, "key", &old).await;
+        here.catch_up().await;
+        let mut changes = here.wire.requests.lock().clone();
+        changes.retain(|it| it.contains("/bucket/key") && !it.contains("ListReplicas"));
+        let have_passed = changes.iter().all(|it| it.contains("site-revision"));
+        assert!(changes.len() >= 2 && have_passed, "{changes:?}");
+    });
+}
+
 #[test]
 fn an_expiry_reaches_the_site_that_wrote_the_object() {
     on_sites(false, async |here, there| {
