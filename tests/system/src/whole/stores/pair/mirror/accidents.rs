@@ -7,6 +7,7 @@ use super::remedies::{BY_LOCK, BY_SNAPSHOT};
 use super::view::{Aspect, Question};
 use super::{Mirror, whole_site};
 use crate::whole::exemption::Exemption;
+use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
 use crate::whole::promise::Promise;
 use crate::whole::stores::commands::repeat;
@@ -27,6 +28,7 @@ impl Mirror<'_> {
                 .set_trouble(host, Some(Trouble::RefusesConnections));
         }
         self.act().await?;
+        let undeleted = self.erased.iter().map(|it| it.0.clone()).collect();
         self.promote().await?;
         let (old, taken_over) = (user(self.follower()).await?, user(self.leader()).await?);
         self.act().await?;
@@ -46,7 +48,8 @@ impl Mirror<'_> {
             }
         }
         self.undo_unsent_items().await?;
-        self.settle_unsent().await
+        self.settle_unsent().await?;
+        self.note_revived(undeleted).await
     }
 
     /// The second site returns to an image of its machine, whether it leads or follows.
@@ -66,7 +69,34 @@ impl Mirror<'_> {
         }
         self.follower().admins.insist(|| DeleteSite {}).await?;
         self.pair.follow(self.leader(), self.follower()).await?;
-        self.settle_unsent().await
+        self.settle_unsent().await?;
+        if self.has(Feature::Lifecycle) {
+            // A marker that the leader still has must arrive.
+            self.catch_up().await?;
+            let restored = self.follower().main().listing().await?;
+            self.note_revived(restored.into_keys().collect()).await?;
+        }
+        Ok(())
+    }
+
+    /// A rollback or an unsent erasure may have revived these keys at the follower. If the leader has no marker left to send, its
+    /// rules turn such an object into a kept copy: no comparison may erase it, and the next switch must refuse to show it.
+    async fn note_revived(&mut self, mut keys: Vec<String>) -> Result<(), String> {
+        keys.retain(|it| self.causes.may_expire_current(it));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let here = self.leader().main().listing().await?;
+        let there = self.follower().main().listing().await?;
+        for key in keys {
+            let [newest, shown] = [&here, &there].map(|it| it.get(&key).and_then(|it| it.last()));
+            let kept = &mut self.causes.kept;
+            if newest.is_none_or(|it| kept.contains(&(key.clone(), it.id.clone()))) {
+                let shown = shown.filter(|it| it.object.is_some());
+                kept.extend(shown.map(|it| (key.clone(), it.id.clone())));
+            }
+        }
+        Ok(())
     }
 
     async fn promote(&mut self) -> Result<(), String> {
