@@ -22,7 +22,7 @@ export "CC_$upper=$linker" "CARGO_TARGET_${upper^^}_LINKER=$linker" CARGO_TARGET
 export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static $same"
 export "CFLAGS_$upper=-ffile-prefix-map=$cargo_home=/cargo -ffile-prefix-map=$target=/target"
 export CARGO_PROFILE_RELEASE_STRIP=debuginfo
-# Saves about a tenth of the CPU time of small requests. It doubles the build time, so `cargo build --release` goes without.
+# Small requests gain from it, but it takes too long for `cargo build --release`: see docs/reference/performance.md.
 export CARGO_PROFILE_RELEASE_LTO=fat
 # Link-time optimisation runs at the level of the last crate, which is otherwise compiled for size.
 level=profile.release.package.ringfort-cli.opt-level=3
