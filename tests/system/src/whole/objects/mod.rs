@@ -113,9 +113,10 @@ impl Objects {
             }
         });
         join_all(writers).await;
-        for bucket in self.sinks.keys() {
+        let buckets = run.model.buckets().iter().map(|it| it.name);
+        for bucket in buckets.filter(|it| self.sinks.contains_key(it)) {
             let earlier = stored(run, bucket).await?;
-            self.done.lock().before_feed.insert(*bucket, earlier);
+            self.done.lock().before_feed.insert(bucket, earlier);
         }
         Ok(())
     }
