@@ -8,6 +8,7 @@
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -44,6 +45,8 @@ ENDS = (
 )  # fmt: skip
 # A process that has just started measures itself step by step. This ends what hangs and judges no speed.
 SETTLED_WITHIN_SECONDS = 120
+# Other tests may fill the same file system meanwhile.
+SPARE_BYTES = 4 << 30
 
 
 def end_of(binary, *words, **more):
@@ -142,10 +145,19 @@ def findings(binary, data, admin):
         yield from fields("doctor", json.loads(said))
 
 
+def folder_with_room() -> str | None:
+    """Where a server is healthy: `doctor` exits with 1 if less than a tenth of its file system is free."""
+    for folder in (tempfile.gettempdir(), "/dev/shm"):
+        if os.access(folder, os.W_OK) and (space := shutil.disk_usage(folder)).free > space.total // 10 + SPARE_BYTES:
+            return folder
+    print("The temporary folder is nearly full. If `exit 0 doctor` is missing, free some space or set TMPDIR.", file=sys.stderr)
+    return None
+
+
 def observe(binary, options, probe, ask, is_enough):
     """What `ask` sees of a new server; asked again until that is enough, or for long enough."""
     seen = set()
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory(dir=folder_with_room()) as folder:
         data, admin = f"{folder}/data", f"127.0.0.1:{free_port()}"
         argv = [binary, "server", "--data", data, "--listen", f"127.0.0.1:{free_port()}", "--admin-listen", admin]
         server = subprocess.Popen([*argv, *options], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
