@@ -18,7 +18,6 @@ SUMMARIES = (
 EXPECTED_SKIPS = (
     "needs --full",
     "needs a Kubernetes cluster",
-    "helm is not installed",
     "hadolint is missing",
     "neither OpenTofu nor Terraform is installed",
     "this awscli has no CRT",

@@ -56,6 +56,16 @@ need_vault() {
   fi
 }
 
+# need_helm FOLDER: also from conda-forge. Without it, the tests render the chart themselves, and skip Helm's own checks.
+need_helm() {
+  command -v helm >/dev/null && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge kubernetes-helm=4.2.0
+  else
+    echo "Install helm or micromamba to check the chart with Helm."
+  fi
+}
+
 # need_cargo_deny FOLDER: from conda-forge, or else compiled from crates.io.
 need_cargo_deny() {
   local version=0.19.0
