@@ -81,6 +81,7 @@ exemptions! {
     DeletionHeldAtOldLevel: FollowerMirrors, Design, "below level 5, a follower's snapshot refuses the leader's deletion, and so blocks a switch";
     DiscardHeldAtOldLevel: SwitchWorks, Design, "below level 5, a deposed site cannot discard a version that a snapshot holds";
     LockBlocksDeletion: FollowerMirrors, Design, "a deletion lifts no lock at the follower";
+    ExpiredCopyRevived: FollowerMirrors, Design, "a rollback or an unsent erasure has revived an object whose key the leader no longer has, and no comparison may erase it";
     OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
     RulesRunApart: SwitchInvisible, Design, "lifecycle rules and tiers have got further at one site";

@@ -90,10 +90,10 @@ impl Mirror<'_> {
         let there = self.follower().main().listing().await?;
         for key in keys {
             let [newest, shown] = [&here, &there].map(|it| it.get(&key).and_then(|it| it.last()));
-            let kept = &mut self.causes.kept;
+            let kept = &self.causes.kept;
             if newest.is_none_or(|it| kept.contains(&(key.clone(), it.id.clone()))) {
                 let shown = shown.filter(|it| it.object.is_some());
-                kept.extend(shown.map(|it| (key.clone(), it.id.clone())));
+                self.causes.revived.extend(shown.map(|it| (key.clone(), it.id.clone())));
             }
         }
         Ok(())

@@ -15,6 +15,8 @@ pub(super) struct Causes {
     pub(super) features: Features,
     /// Versions whose deletion for good was not owed to the other site.
     pub(super) kept: BTreeSet<VersionName>,
+    /// Objects that an accident has made current at the follower, when the leader had nothing left to send above them.
+    pub(super) revived: BTreeSet<VersionName>,
     /// What a deposed site never sent, and still has. The next planned switch sends it.
     pub(super) unsent: BTreeSet<Question>,
     /// Whether a refused switch has called for a rewrite.
@@ -114,7 +116,13 @@ impl Causes {
     pub(super) fn explain_absence(&self, name: &VersionName) -> Option<Exemption> {
         let kept = self.kept.contains(name).then_some(Exemption::OlderCopyKept);
         kept.or(self.explain_unsent(&Question::Version(name.clone(), Aspect::Listed)))
+            .or(self.revived.contains(name).then_some(Exemption::OlderCopyKept))
             .or(self.may_expire(&name.0).then_some(Exemption::RulesRunApart))
+    }
+
+    /// Whether an erasure or an unsent write has left this version at one site.
+    pub(super) fn is_left_behind(&self, name: &VersionName) -> bool {
+        self.kept.contains(name) || self.unsent.contains(&Question::Version(name.clone(), Aspect::Listed))
     }
 
     fn explain_unsent(&self, question: &Question) -> Option<Exemption> {

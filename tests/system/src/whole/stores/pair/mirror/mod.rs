@@ -314,14 +314,15 @@ impl<'a> Mirror<'a> {
                 .into_iter()
                 .chain([&shown])
                 .map(|it| (key.clone(), it.id.clone()));
-            if involved.all(|it| self.causes.explain_absence(&it) == Some(Exemption::RulesRunApart))
+            if !involved.any(|it| self.causes.is_left_behind(&it))
             {
                 let why = format!(
                     "{key} {} has expired only at the leader, which has {:?}",
                     shown.id,
                     here.get(&key)
                 );
-                self.fail(Promise::FollowerMirrors, None, why);
+                let is_revived = marker.is_none() && self.causes.revived.contains(&(key.clone(), shown.id.clone()));
+                self.fail(Promise::FollowerMirrors, is_revived.then_some(Exemption::ExpiredCopyRevived), why);
             }
         }
         Ok(())
