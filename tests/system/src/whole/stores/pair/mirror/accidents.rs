@@ -105,6 +105,7 @@ impl Mirror<'_> {
             .insist(|| PostPromotion { body: whole_site() })
             .await?;
         self.change_leader();
+        self.causes.of_this_term.clear();
         self.note("is promoted");
         self.causes.kept.extend(self.erased.drain(..));
         Ok(())

@@ -3,7 +3,7 @@
 use super::view::{Aspect, Difference, Question, VersionName, View};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::{Feature, Features};
-use crate::whole::objects::{BRIEF, THINNED, TIER};
+use crate::whole::objects::{BRIEF, COLD, THINNED, TIER};
 use std::collections::BTreeSet;
 
 /// Lifecycle rules remove versions only below these.
@@ -19,6 +19,8 @@ pub(super) struct Causes {
     pub(super) revived: BTreeSet<VersionName>,
     /// What a deposed site never sent, and still has. The next planned switch sends it.
     pub(super) unsent: BTreeSet<Question>,
+    /// What the leader has written since it took over. The follower's rules must spare these while the leader has them.
+    pub(super) of_this_term: BTreeSet<VersionName>,
     /// Whether a refused switch has called for a rewrite.
     pub(super) was_rewritten: bool,
     /// Whether the first site is below feature level 5.
@@ -32,6 +34,10 @@ impl Causes {
 
     pub(super) fn may_expire_current(&self, key: &str) -> bool {
         self.may_expire(key) && key.starts_with(BRIEF)
+    }
+
+    fn may_move(&self, key: &str) -> bool {
+        self.may_expire(key) || (self.features.contains(&Feature::Lifecycle) && key.starts_with(COLD))
     }
 
     /// `None`: nothing explains it.
@@ -55,6 +61,8 @@ impl Causes {
             .position(String::is_empty)
             .map(|at| views[1 - at]);
         match aspect {
+            // Without rules, the new leader cannot have removed it since the switch.
+            Aspect::Listed if self.of_this_term.contains(name) && !views[1].has(name) && !has_rules(views) => None,
             Aspect::Listed => only.and_then(|_| self.explain_absence(name)),
             Aspect::Content => None,
             Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
@@ -63,7 +71,11 @@ impl Causes {
             }
             Aspect::Acl => self.explain_unsent(question),
             Aspect::Encryption => self.explain_encryption(name, answers, views),
-            Aspect::Place => mentions(TIER).then_some(Exemption::RulesRunApart),
+            // An upload's class travels with it, even if its bytes move later.
+            Aspect::Place => {
+                let is_cold = answers.iter().all(|it| it.contains(TIER));
+                (is_cold || (mentions(TIER) && self.may_move(&name.0))).then_some(Exemption::RulesRunApart)
+            }
             // The header follows from the rules, and from whether the version is current.
             Aspect::Expiry => only
                 .filter(|_| self.may_expire(&name.0))
@@ -73,14 +85,11 @@ impl Causes {
 
     /// Rules can only hide a current object, only while they are set, and not behind a kept copy.
     fn may_have_expired(&self, key: &str, views: [&View; 2]) -> bool {
-        let (rules, current) = (
-            Question::Setting("lifecycle"),
-            Question::Current(key.to_owned()),
-        );
+        let current = Question::Current(key.to_owned());
         let newest = views[1].history(key).last();
         let newest = newest.map(|id| (key.to_owned(), id.clone()));
         self.may_expire_current(key)
-            && views.iter().any(|it| it.answer(&rules).contains(BRIEF))
+            && has_rules(views)
             && views[1].answer(&current).is_empty()
             && newest.is_none_or(|it| views[0].has(&it) || !self.kept.contains(&it))
     }
@@ -151,6 +160,11 @@ impl Causes {
     }
 }
 
+fn has_rules(views: [&View; 2]) -> bool {
+    let rules = Question::Setting("lifecycle");
+    views.iter().any(|it| it.answer(&rules).contains(BRIEF))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,6 +186,19 @@ mod tests {
         assert!(!is_explained("404", &["a"], &[]));
         assert!(!is_explained(BRIEF, &[], &["a"]));
         assert!(!is_explained(BRIEF, &["a", "b"], &["a"]));
+    }
+
+    #[test]
+    fn rules_explain_no_version_that_the_follower_had_to_spare() {
+        let mut causes = Causes {
+            features: [Feature::Lifecycle].into(),
+            ..Causes::default()
+        };
+        let (before, after) = (View::of_key(BRIEF, &["a", "b"]), View::of_key(BRIEF, &["b"]));
+        let lost = before.diff(&after).remove(0);
+        assert!(causes.explain(&lost, [&before, &after]).is_some());
+        causes.of_this_term.insert((BRIEF.to_owned(), "a".to_owned()));
+        assert_eq!(causes.explain(&lost, [&before, &after]), None);
     }
 
     #[test]

@@ -255,6 +255,7 @@ impl<'a> Mirror<'a> {
             let cause = self.causes.explain(&difference, [&before, &after]);
             self.fail(Promise::SwitchInvisible, cause, format!("{difference:?}"));
         }
+        self.causes.of_this_term.clear();
         if !std::mem::take(&mut self.causes.unsent).is_empty() {
             self.catch_up().await?;
         }

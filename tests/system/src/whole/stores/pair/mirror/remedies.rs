@@ -137,7 +137,9 @@ impl Mirror<'_> {
         let explain = |name: &VersionName| self.causes.explain_absence(name);
         let lacking = here.difference(&there).filter(is_faulty).map(explain);
         let covering = there.difference(&here).filter(is_faulty).map(explain);
-        Ok(lacking.chain(covering.filter(Option::is_some)).collect())
+        // Rules may run apart, but that is no reason for a link to report a fault.
+        let causes = lacking.chain(covering.filter(Option::is_some));
+        Ok(causes.filter(|it| *it != Some(Exemption::RulesRunApart)).collect())
     }
 
     /// `replication compare`.
