@@ -69,6 +69,8 @@ struct State {
     delays: BTreeMap<&'static str, Duration>,
     /// Requests to these nodes take this much longer.
     slow_nodes: BTreeMap<NodeId, Duration>,
+    /// For keys whose writes straggle, how many more Accepts come before the one that is on time.
+    straggling: BTreeMap<String, Option<usize>>,
     /// Whether listings take long, and see little.
     is_list_slow: bool,
     rows_per_page: Option<u32>,
@@ -98,6 +100,7 @@ impl Network {
             unanswered: BTreeSet::new(),
             delays: BTreeMap::new(),
             slow_nodes: BTreeMap::new(),
+            straggling: BTreeMap::new(),
             is_list_slow: false,
             rows_per_page: None,
             accept_jitter_ms: 0,
@@ -150,6 +153,14 @@ impl Network {
     /// Requests to this node take longer from now on, so majorities form without it.
     pub fn slow_down(&self, node: NodeId, delay: Duration) {
         self.state.lock().slow_nodes.insert(node, delay);
+    }
+
+    /// Runs a write to `key` whose Accepts are all late, except the one with this number. Until then, it lies on one replica.
+    pub(super) async fn straggle<T>(&self, key: &str, on_time: usize, write: impl Future<Output = T>) -> T {
+        self.state.lock().straggling.insert(key.to_owned(), Some(on_time));
+        let outcome = write.await;
+        self.state.lock().straggling.remove(key);
+        outcome
     }
 
     /// A listing looks at one row a second from now on, as if there were millions of them.

@@ -13,6 +13,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+const STRAGGLER_DELAY: Duration = Duration::from_millis(500);
+
 /// Whom a call is for.
 #[derive(Clone)]
 pub(super) enum Route {
@@ -40,7 +42,14 @@ impl Network {
     fn draw(&self, request: &Request) -> Fate {
         let mut state = self.state.lock();
         let (weather, jitter_ms) = (state.weather, state.accept_jitter_ms);
-        let extra = state.delays.get(request.name()).copied();
+        let mut extra = state.delays.get(request.name()).copied();
+        if let Request::Accept(accept) = request
+            && accept.claim.born.is_some()
+            && let Some(ahead) = state.straggling.get_mut(accept.key.key.as_str())
+        {
+            extra = (*ahead != Some(0)).then_some(STRAGGLER_DELAY);
+            *ahead = ahead.and_then(|it| it.checked_sub(1));
+        }
         let random = &mut state.random;
         let mut delay = || {
             let is_late = random.chance(weather.late_permille);

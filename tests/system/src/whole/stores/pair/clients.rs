@@ -191,7 +191,7 @@ impl Pair {
     }
 }
 
-async fn ask(end: &End, request: Request<'_>, random: &mut Random) -> Option<Answer> {
+pub(super) async fn ask(end: &End, request: Request<'_>, random: &mut Random) -> Option<Answer> {
     let gateway = random.index(end.clients.gateways());
     let mut client = Client::new(&end.clients, PATIENCE);
     client.ask(gateway, request).await.answer.ok()

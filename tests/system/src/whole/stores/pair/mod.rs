@@ -1,7 +1,7 @@
 //! Two sites with writers at both, while the line fails, clocks differ, the second site is rebuilt, and an operator switches.
 //!
 //! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
-//! - `switches`: failovers; `refusals`: their remedies; `revocations`: identities, if the whole site follows;
+//! - `switches`, `stragglers`: failovers; `refusals`: their remedies; `revocations`: identities, if the whole site follows;
 //! - `mirror`: the main bucket, as clients see it before and after a switch.
 
 mod clients;
@@ -10,6 +10,7 @@ mod history;
 mod mirror;
 mod refusals;
 mod revocations;
+mod stragglers;
 mod switches;
 
 use super::contents::check_equal;
@@ -423,9 +424,12 @@ impl Part for Pair {
             for fault in self.faults.take() {
                 *report.faults.entry(fault).or_default() += 1;
             }
-            let converged = self.converge(run).await;
+            let mut converged = self.converge(run).await;
             if converged.is_ok() {
                 self.compare(run).await?;
+                if self.mode == Mode::Standby {
+                    converged = Box::pin(self.switch_amid_stragglers(run)).await;
+                }
             }
             let has_converged = converged.is_ok();
             self.report(converged, report);

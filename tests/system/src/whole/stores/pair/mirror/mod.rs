@@ -20,7 +20,7 @@ mod webhook;
 pub(super) use provisions::{Provision, TIER_HOST};
 pub(super) use webhook::Webhook;
 
-use super::Pair;
+use super::{Mode, Pair};
 use super::ends::End;
 use super::refusals::{NAMES_KEYS, follow_remedy, rewrite};
 use crate::clients::cluster::AccessKey;
@@ -130,6 +130,9 @@ impl<'a> Mirror<'a> {
             Box::pin(self.switch()).await?;
         }
         self.check_announcements();
+        if self.pair.mode == Mode::Drill && self.random.chance(500) {
+            Box::pin(self.pair.switch_amid_stragglers(self.run)).await?;
+        }
         self.set("notification", actions::document("notification", false, 0))
             .await?;
         remedies::drop_snapshots(self.leader()).await?;
