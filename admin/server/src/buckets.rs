@@ -18,7 +18,7 @@ pub(crate) async fn list(
     caller: Caller,
     _: GetBuckets,
 ) -> Result<BucketList, ApiError> {
-    let mut buckets = state.catalog.list_buckets().await?;
+    let mut buckets = state.catalog.list_recorded_buckets().await?;
     buckets.retain(|bucket| caller.may_read(&bucket.owner));
     let references: Vec<_> = buckets.iter().map(|bucket| bucket.reference).collect();
     let usage = usage_of(&state.coordinator, &references).await;

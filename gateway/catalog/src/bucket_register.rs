@@ -6,6 +6,7 @@
 
 use super::Catalog;
 use super::error::CatalogError;
+use super::model::bucket::Bucket;
 use super::record::{BucketPhase, BucketRecord};
 use super::registers::{ATTEMPTS_MAX, Register};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
@@ -119,6 +120,16 @@ impl Catalog {
             }
         }
         Err(CatalogError::Busy)
+    }
+
+    /// Checks that each of the bucket's partitions has its majority. A change that begins without one stops all keys of the bucket.
+    #[boxed]
+    pub async fn check_partitions(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        let current = bucket.reference;
+        match self.coordinator.raise(current, current.generation).await {
+            Ok(()) | Err(WriteError::BucketChanged) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Raises every bucket's generation above any that nodes may hold. A register may have been rolled back when a majority of

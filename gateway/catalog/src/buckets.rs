@@ -6,6 +6,7 @@ use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
+use super::state::Lookup;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
@@ -222,6 +223,38 @@ impl Catalog {
             .buffered(READS_AT_ONCE)
             .filter_map(|found| std::future::ready(found.transpose()))
             .boxed()
+    }
+
+    /// Like [`Catalog::list_buckets`], but see [`Catalog::recorded_buckets`].
+    #[boxed]
+    pub async fn list_recorded_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
+        let names = self.bucket_names("", None);
+        self.recorded_buckets(names).try_collect().await
+    }
+
+    /// Like [`Catalog::buckets_named`], but finishes no change of settings, which would need all of that bucket's partitions. So the
+    /// settings may not be in force yet: check no request to these buckets against them.
+    pub fn recorded_buckets<'a>(
+        &'a self,
+        names: BucketNames<'a>,
+    ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
+        names
+            .map(move |name| async move { self.recorded_bucket(&name?).await }.boxed())
+            .buffered(READS_AT_ONCE)
+            .filter_map(|found| std::future::ready(found.transpose()))
+            .boxed()
+    }
+
+    /// One of [`Catalog::recorded_buckets`].
+    #[boxed]
+    pub async fn recorded_bucket(&self, name: &BucketName) -> Lookup {
+        let register = bucket_register::register_name(name);
+        let found: Register<BucketRecord> = self.registers.read(&register).await?;
+        match &found.record {
+            Some(it) if it.phase == BucketPhase::Deleting => self.bucket_fresh(name).await,
+            Some(it) => Ok(Some(Arc::new(to_bucket(name, it)?))),
+            None => Ok(None),
+        }
     }
 
     /// The names that begin with `prefix` and come after `after`, including those of buckets that are being removed. They are

@@ -166,8 +166,11 @@ impl Worker {
                 && let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000
                 && end_ms < self.now_ms()
                 && end_ms < self.catalog.nodes_now_ms().await
-                && let Some(oldest) = self.catalog.prune_snapshot(&bucket, true).await?
             {
+                self.catalog.check_partitions(&bucket).await?;
+                let Some(oldest) = self.catalog.prune_snapshot(&bucket, true).await? else {
+                    break;
+                };
                 audit(&bucket, "DeleteSnapshot", &oldest);
             }
         }
@@ -182,6 +185,7 @@ impl Worker {
         prunes: bool,
         progress: &mut ScheduleProgress,
     ) -> Result<(), SnapshotError> {
+        self.catalog.check_partitions(bucket).await?;
         let prefix = bucket.site_schedule().map_or("auto-", |_| "site-");
         let name = bucket.dated_snapshot_name(prefix, self.now_ms());
         let complete_ms = self.replicator.complete_before_ms(bucket).await;

@@ -56,12 +56,12 @@ impl Sites {
         };
         let leads = pairing.is_leading;
         if let Some(name) = witness.as_ref()
-            && let Some(bucket) = self.catalog.bucket_fresh(name).await?
+            && let Some(bucket) = self.catalog.recorded_bucket(name).await?
             && has_role(&bucket, leads)
         {
             return Ok(answer(leads));
         }
-        let buckets = self.catalog.list_buckets().await?;
+        let buckets = self.catalog.list_recorded_buckets().await?;
         let find = |leads| buckets.iter().find(|it| has_role(it, leads));
         *witness = find(leads).map(|it| it.name.clone());
         let is_overruled = witness.is_none() && find(!leads).is_some();

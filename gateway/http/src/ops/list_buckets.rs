@@ -56,7 +56,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
         .unwrap_or(usize::MAX);
     let names = names_for(request, signer, prefix, after.as_deref());
     // Each bucket takes a read, so stop at the first one that does not fit on the page.
-    let mut buckets = request.gateway.catalog().buckets_named(names);
+    let mut buckets = request.gateway.catalog().recorded_buckets(names);
     let mut shown = Vec::new();
     while shown.len() <= page_max
         && let Some(bucket) = buckets.try_next().await?

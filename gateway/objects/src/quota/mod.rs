@@ -223,7 +223,7 @@ impl Quotas {
             Some(known) if known.ended.elapsed() < CACHE_TTL => known.clone(),
             _ => {
                 let began = Instant::now();
-                let buckets = Arc::new(self.catalog.list_buckets().await?);
+                let buckets = Arc::new(self.catalog.list_recorded_buckets().await?);
                 listed
                     .insert(BucketListing {
                         began,

@@ -156,8 +156,16 @@ impl Network {
     }
 
     /// Runs a write to `key` whose Accepts are all late, except the one with this number. Until then, it lies on one replica.
-    pub(super) async fn straggle<T>(&self, key: &str, on_time: usize, write: impl Future<Output = T>) -> T {
-        self.state.lock().straggling.insert(key.to_owned(), Some(on_time));
+    pub(super) async fn straggle<T>(
+        &self,
+        key: &str,
+        on_time: usize,
+        write: impl Future<Output = T>,
+    ) -> T {
+        self.state
+            .lock()
+            .straggling
+            .insert(key.to_owned(), Some(on_time));
         let outcome = write.await;
         self.state.lock().straggling.remove(key);
         outcome

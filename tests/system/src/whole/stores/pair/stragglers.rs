@@ -27,7 +27,8 @@ impl Pair {
     pub(super) async fn switch_amid_stragglers(&self, run: Run<'_>) -> Result<(), String> {
         let [first, second] = &self.ends(run)?;
         let writers = (0..WRITERS).map(|writer| self.write_until_fenced(run, first, writer));
-        let (switched, acknowledged) = tokio::join!(self.hand_over(run, first, second), join_all(writers));
+        let (switched, acknowledged) =
+            tokio::join!(self.hand_over(run, first, second), join_all(writers));
         switched?;
         // Repairs choose whatever is still undecided.
         await_rest(run.cluster, true).await?;
@@ -36,7 +37,11 @@ impl Pair {
         for contents in [&mut here, &mut there] {
             contents.retain(|key, _| key.starts_with(PREFIX));
         }
-        let outcome = match acknowledged.iter().flatten().find(|it| !there.contains_key(*it)) {
+        let outcome = match acknowledged
+            .iter()
+            .flatten()
+            .find(|it| !there.contains_key(*it))
+        {
             Some(key) => Err(format!("the switch has lost {key}")),
             None => check_equal(&here, &there),
         };
@@ -46,7 +51,8 @@ impl Pair {
 
     /// Returns the keys that were acknowledged. Each is new, so that no later write decides it.
     async fn write_until_fenced(&self, run: Run<'_>, end: &End, writer: u64) -> Vec<String> {
-        let (mut random, mut acknowledged) = (Random::new(mix(mix(self.seed ^ 7) ^ writer)), Vec::new());
+        let (mut random, mut acknowledged) =
+            (Random::new(mix(mix(self.seed ^ 7) ^ writer)), Vec::new());
         for _ in 0..WRITES_MAX {
             sleep(Duration::from_millis(random.between(0, 100))).await;
             let (name, on_time) = (format!("{:x}", random.bits()), random.index(3));
@@ -59,7 +65,12 @@ impl Pair {
                 ..Request::new(Method::PUT, &path)
             };
             let write = Box::pin(ask(end, request, &mut random));
-            let answer = run.cluster.world.network.straggle(&key, on_time, write).await;
+            let answer = run
+                .cluster
+                .world
+                .network
+                .straggle(&key, on_time, write)
+                .await;
             if answer.is_none_or(|it| !it.status().is_success()) {
                 break;
             }

@@ -93,7 +93,9 @@ impl Mirror<'_> {
             let kept = &self.causes.kept;
             if newest.is_none_or(|it| kept.contains(&(key.clone(), it.id.clone()))) {
                 let shown = shown.filter(|it| it.object.is_some());
-                self.causes.revived.extend(shown.map(|it| (key.clone(), it.id.clone())));
+                self.causes
+                    .revived
+                    .extend(shown.map(|it| (key.clone(), it.id.clone())));
             }
         }
         Ok(())

@@ -104,7 +104,9 @@ impl Mirror<'_> {
             .put(key, (&name, bytes), &headers)
             .await?;
         self.note(&format!("wrote {id} with {headers:?}"));
-        self.causes.of_this_term.insert((key.to_owned(), id.clone()));
+        self.causes
+            .of_this_term
+            .insert((key.to_owned(), id.clone()));
         self.writers.insert(id, self.leader);
         Ok(())
     }

@@ -37,7 +37,8 @@ impl Causes {
     }
 
     fn may_move(&self, key: &str) -> bool {
-        self.may_expire(key) || (self.features.contains(&Feature::Lifecycle) && key.starts_with(COLD))
+        self.may_expire(key)
+            || (self.features.contains(&Feature::Lifecycle) && key.starts_with(COLD))
     }
 
     /// `None`: nothing explains it.
@@ -62,7 +63,11 @@ impl Causes {
             .map(|at| views[1 - at]);
         match aspect {
             // Without rules, the new leader cannot have removed it since the switch.
-            Aspect::Listed if self.of_this_term.contains(name) && !views[1].has(name) && !has_rules(views) => None,
+            Aspect::Listed
+                if self.of_this_term.contains(name) && !views[1].has(name) && !has_rules(views) =>
+            {
+                None
+            }
             Aspect::Listed => only.and_then(|_| self.explain_absence(name)),
             Aspect::Content => None,
             Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
@@ -74,7 +79,8 @@ impl Causes {
             // An upload's class travels with it, even if its bytes move later.
             Aspect::Place => {
                 let is_cold = answers.iter().all(|it| it.contains(TIER));
-                (is_cold || (mentions(TIER) && self.may_move(&name.0))).then_some(Exemption::RulesRunApart)
+                (is_cold || (mentions(TIER) && self.may_move(&name.0)))
+                    .then_some(Exemption::RulesRunApart)
             }
             // The header follows from the rules, and from whether the version is current.
             Aspect::Expiry => only
@@ -125,13 +131,19 @@ impl Causes {
     pub(super) fn explain_absence(&self, name: &VersionName) -> Option<Exemption> {
         let kept = self.kept.contains(name).then_some(Exemption::OlderCopyKept);
         kept.or(self.explain_unsent(&Question::Version(name.clone(), Aspect::Listed)))
-            .or(self.revived.contains(name).then_some(Exemption::OlderCopyKept))
+            .or(self
+                .revived
+                .contains(name)
+                .then_some(Exemption::OlderCopyKept))
             .or(self.may_expire(&name.0).then_some(Exemption::RulesRunApart))
     }
 
     /// Whether an erasure or an unsent write has left this version at one site.
     pub(super) fn is_left_behind(&self, name: &VersionName) -> bool {
-        self.kept.contains(name) || self.unsent.contains(&Question::Version(name.clone(), Aspect::Listed))
+        self.kept.contains(name)
+            || self
+                .unsent
+                .contains(&Question::Version(name.clone(), Aspect::Listed))
     }
 
     fn explain_unsent(&self, question: &Question) -> Option<Exemption> {
@@ -194,10 +206,15 @@ mod tests {
             features: [Feature::Lifecycle].into(),
             ..Causes::default()
         };
-        let (before, after) = (View::of_key(BRIEF, &["a", "b"]), View::of_key(BRIEF, &["b"]));
+        let (before, after) = (
+            View::of_key(BRIEF, &["a", "b"]),
+            View::of_key(BRIEF, &["b"]),
+        );
         let lost = before.diff(&after).remove(0);
         assert!(causes.explain(&lost, [&before, &after]).is_some());
-        causes.of_this_term.insert((BRIEF.to_owned(), "a".to_owned()));
+        causes
+            .of_this_term
+            .insert((BRIEF.to_owned(), "a".to_owned()));
         assert_eq!(causes.explain(&lost, [&before, &after]), None);
     }
 

@@ -20,9 +20,9 @@ mod webhook;
 pub(super) use provisions::{Provision, TIER_HOST};
 pub(super) use webhook::Webhook;
 
-use super::{Mode, Pair};
 use super::ends::End;
 use super::refusals::{NAMES_KEYS, follow_remedy, rewrite};
+use super::{Mode, Pair};
 use crate::clients::cluster::AccessKey;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
@@ -318,15 +318,22 @@ impl<'a> Mirror<'a> {
                 .into_iter()
                 .chain([&shown])
                 .map(|it| (key.clone(), it.id.clone()));
-            if !involved.any(|it| self.causes.is_left_behind(&it))
-            {
+            if !involved.any(|it| self.causes.is_left_behind(&it)) {
                 let why = format!(
                     "{key} {} has expired only at the leader, which has {:?}",
                     shown.id,
                     here.get(&key)
                 );
-                let is_revived = marker.is_none() && self.causes.revived.contains(&(key.clone(), shown.id.clone()));
-                self.fail(Promise::FollowerMirrors, is_revived.then_some(Exemption::ExpiredCopyRevived), why);
+                let is_revived = marker.is_none()
+                    && self
+                        .causes
+                        .revived
+                        .contains(&(key.clone(), shown.id.clone()));
+                self.fail(
+                    Promise::FollowerMirrors,
+                    is_revived.then_some(Exemption::ExpiredCopyRevived),
+                    why,
+                );
             }
         }
         Ok(())

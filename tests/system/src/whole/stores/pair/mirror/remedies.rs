@@ -139,7 +139,9 @@ impl Mirror<'_> {
         let covering = there.difference(&here).filter(is_faulty).map(explain);
         // Rules may run apart, but that is no reason for a link to report a fault.
         let causes = lacking.chain(covering.filter(Option::is_some));
-        Ok(causes.filter(|it| *it != Some(Exemption::RulesRunApart)).collect())
+        Ok(causes
+            .filter(|it| *it != Some(Exemption::RulesRunApart))
+            .collect())
     }
 
     /// `replication compare`.
