@@ -59,7 +59,7 @@ fn check_bucket(bucket: &Bucket, owner: &str) -> Result<(), ApiError> {
     // Older versions and the delete markers for lost ones would cover the newer versions of the copy.
     if bucket.settings.replication.is_some() {
         return Err(ApiError::invalid(format!(
-            "it is replicated: fail back from its copy, or run `ringfort replication delete {}` and repeat this",
+            "it is replicated: switch back from its copy, or run `ringfort replication delete {}` and repeat this",
             bucket.name
         )));
     }
