@@ -6,6 +6,7 @@ use super::index::redb_index::INDEX_NAME;
 use super::store::Store;
 use super::types::EngineError;
 use crate::disk::os::PROBE_FILE;
+use crate::disk::watchdog::DiskCondition::{ReadsHang, WritesHang};
 use crate::disk::{is_transient, sync_failed};
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,7 +15,13 @@ impl Engine {
     /// Why the disk does not respond: it hangs, or its files cannot be reached.
     #[must_use]
     pub fn unavailable(&self) -> Option<String> {
-        self.inner.store.watchdog.condition().reason()
+        let store = &self.inner.store;
+        let condition = store.watchdog.condition();
+        // One watchdog covers both devices, and either can stall the queue.
+        if matches!(condition, ReadsHang | WritesHang) && store.options.index_folder.is_some() {
+            return Some("the disk or the device of its --index-dir hangs: check both".to_owned());
+        }
+        condition.reason()
     }
 
     /// Whether the index is on another device, and is missing, damaged or unwritable there.
@@ -61,7 +68,7 @@ impl Engine {
         let (store, disk) = (&self.inner.store, self.disk_id());
         store.watchdog.budget.lift(!store.does_seek());
         let changed = store.watchdog.tick(self.inner.queue.is_stalled());
-        match changed.map(|condition| condition.reason()) {
+        match changed.map(|_| self.unavailable()) {
             Some(Some(why)) => tracing::error!(%disk, why, "a disk is out of service"),
             Some(None) => tracing::info!(%disk, "a disk responds again"),
             None => {}

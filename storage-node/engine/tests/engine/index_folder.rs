@@ -260,6 +260,22 @@ fn a_full_device_is_named() {
 }
 
 #[test]
+fn a_hang_is_not_blamed_on_the_disk_alone() {
+    let alone = create(&SimulatedDisk::new(1), options());
+    for (engine, has_folder) in [(moved().0, true), (alone, false)] {
+        drop(engine.submit(row(&object("waits"), 20, 0)));
+        for _ in 0..40 {
+            engine.tick();
+        }
+        let why = engine.unavailable().unwrap();
+        assert_eq!(why.contains("--index-dir"), has_folder, "{why}");
+        while engine.step() {}
+        engine.tick();
+        assert_eq!(engine.unavailable(), None);
+    }
+}
+
+#[test]
 fn a_damaged_index_on_its_own_disk_blames_no_other_device() {
     let (engine, ..) = unmoved(1);
     engine.doubt_index("a test");
