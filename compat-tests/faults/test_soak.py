@@ -96,8 +96,16 @@ def test_a_problem_is_false_unless_a_fault_explains_it():
     wrong = [true | {"about": "n3"}, true | {"code": "versions-lost"}]
     assert false_reports([true, note, *wrong], [Disturbance("kill-node", ["node-silent"], "n2", 0)]) == wrong
     assert false_reports([true, note], []) == [true]
-    disks = [true | {"code": "disk-closed", "what": f"Disk 1 of node {node} takes no writes."} for node in ("n2", "n3")]
-    assert false_reports(disks, [Disturbance("wipe-disk", ["disk-closed"], "n2", 0)]) == disks[1:]
+
+
+def test_a_closed_disk_needs_the_right_node_and_reason() -> None:
+    opening, absent = "disk1 is still being opened", "the node does not have this disk"
+    disks = [
+        {"code": "disk-closed", "what": f"Disk 1 of node {node} takes no writes: {why}.", "is_problem": True}
+        for node, why in [("n2", opening), ("n2", absent), ("n2", "the disk hangs"), ("n3", opening)]
+    ]
+    assert false_reports(disks, [Disturbance("kill-node", ["disk-closed"], "n2", 0)]) == disks[1:]
+    assert false_reports(disks, [Disturbance("wipe-disk", ["disk-gone", "disk-closed"], "n2", 0)]) == disks[2:]
 
 
 @pytest.fixture

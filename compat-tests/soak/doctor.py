@@ -13,15 +13,22 @@ from .journal import EACH, Disturbance, Journal
 Finding = dict[str, Any]
 
 PERIOD_SECONDS = 5
+# Why a disk may be closed for a moment. No fault of the soak makes one fail or hang.
+STARTING = ("is still being opened", "waiting for the control set to confirm")
+WIPED = (*STARTING, "the node does not have this disk")
 
 
 def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbance]) -> list[Finding]:
     """The problems that none of these disturbances explains. A problem of a node or a disk must name the node that was hit."""
 
     def explains(disturbance: Disturbance, finding: Finding) -> bool:
-        is_about_another = finding["code"].startswith("node-") and disturbance.process not in (finding["about"], EACH)
-        is_about_another |= finding["code"].startswith("disk-") and f" of node {disturbance.process} " not in finding["what"]
-        return finding["code"] in disturbance.problems and not is_about_another
+        code, victim = finding["code"], disturbance.process
+        reasons = WIPED if "disk-gone" in disturbance.problems else STARTING
+        if code == "disk-closed" and not any(it in finding["what"] for it in reasons):
+            return False
+        is_about_another = code.startswith("node-") and victim != finding["about"]
+        is_about_another |= code.startswith("disk-") and f" of node {victim} " not in finding["what"]
+        return code in disturbance.problems and (victim == EACH or not is_about_another)
 
     return [it for it in findings if it["is_problem"] and not any(explains(disturbance, it) for disturbance in disturbances)]
 

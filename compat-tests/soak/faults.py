@@ -20,6 +20,8 @@ from .witness import SHOWS_SECONDS
 
 # `wait_until` allows four times as long.
 REPORT_SECONDS, HEALING_SECONDS = 30, 75
+# For reading or writing a whole disk beside clients.
+PASS_SECONDS = 150
 # These problems must end within two minutes of the cure.
 OF_SERVICE = ("requests-failing", "probe-failing", "gateway-silent", "process-crashing", "job-failing", "folder-unwritable")
 
@@ -48,7 +50,7 @@ def wiped(deployment: Deployment, node: str, draws: random.Random) -> Iterator[N
         deployment.mount_disk(node)
         (deployment.disks[node].folder / "new-disk").touch()
     yield
-    wait_until(deployment.is_replicated, "the rebuild of the disk", HEALING_SECONDS, 1)
+    wait_until(deployment.is_replicated, "the rebuild of the disk", PASS_SECONDS, 1)
     cluster.admin("layout", "apply", "--remove", old["id"], "--yes")
 
 
@@ -63,9 +65,9 @@ def rotten(deployment: Deployment, node: str, draws: random.Random) -> Iterator[
             for record in draws.sample(records, min(len(records), 2)):
                 flip(path, draws.randrange(record.payload_at, record.end), draws.randrange(8))
     # `doctor` judges by the last finished pass.
-    deployment.cluster.admin("verify", "--node", node, "--wait", codes=(1,))
+    deployment.cluster.admin("verify", "--node", node, "--wait", codes=(1,), timeout_seconds=PASS_SECONDS)
     yield
-    deployment.cluster.admin("scrub", "--node", node, "--wait")
+    deployment.cluster.admin("scrub", "--node", node, "--wait", timeout_seconds=PASS_SECONDS)
 
 
 @contextmanager

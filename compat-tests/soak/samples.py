@@ -13,7 +13,8 @@ from .journal import Journal
 from .level import trend
 from .workload import Workload
 
-PERIOD_SECONDS = 10
+# One pause between late rounds must give enough samples for a trend.
+PERIOD_SECONDS = 4
 # Caches and garbage take some minutes to reach their steady size, so shorter runs only print their figures.
 JUDGED_FROM_SECONDS = 30 * 60
 # Growth that counts as none, for each kind of series.
