@@ -1,0 +1,148 @@
+//! Forced switches, the grace period, and writes that a switch meets half-way.
+
+use super::*;
+
+#[test]
+fn a_forced_switch_leaves_a_refused_deletion_behind_but_no_version() {
+    on_sites(false, async |here, there| {
+        let is_done = async |force| {
+            let handover = here.replicator().fail_over(&all(force)).await.unwrap();
+            handover.outcome == HandoverOutcome::Done
+        };
+        pair_with(&here, &there, true).await;
+        set_default_retention(&there, 1).await;
+        settle(&here).await;
+        let locked = here.send("PUT /bucket/key", "locked").await;
+        let marker = here.send("DELETE /bucket/key", "").await;
+        here.catch_up().await;
+        erase(&here, "key", &locked).await;
+        erase(&here, "key", &marker).await;
+        here.until(|it| it.parked_keys == 1).await;
+        assert!(!is_done(false).await);
+        assert_eq!(there.read("key").await, "locked");
+
+        here.wire
+            .misbehave(|line| match line.contains("/bucket/new") {
+                true => Fate::Dropped,
+                false => Fate::Answered,
+            });
+        here.send("PUT /bucket/new", "x").await;
+        here.until(|it| it.parked_keys == 2).await;
+        assert!(!is_done(true).await);
+        here.wire.mend();
+        here.act(LinkAction::Retry).await;
+        switch(&here, true).await.unwrap();
+        assert_eq!(
+            [there.read("key").await, there.read("new").await],
+            ["locked", "x"]
+        );
+    });
+}
+
+#[test]
+fn only_level_5_has_a_grace_period_after_a_switch() {
+    // The second site is at level 5.
+    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+        pair(&here, &there).await;
+        for (old, status) in [(&here, 409), (&there, 503)] {
+            switch(old, false).await.unwrap();
+            assert_eq!(
+                old.ask("PUT /bucket/key", &[], "x").await.status().as_u16(),
+                status
+            );
+        }
+    });
+}
+
+#[test]
+fn a_forced_switch_passes_a_deletion_that_was_refused_in_the_background() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let id = here.send("PUT /bucket/key", "x").await;
+        here.catch_up().await;
+        // Each try of the link's run hangs, so only transfers see the refusal.
+        let mut fates = [Fate::Hung, Fate::Refused].into_iter().cycle();
+        here.wire
+            .misbehave(move |line| match line.contains("=ReplicateDelete") {
+                true => fates.next().unwrap(),
+                false => Fate::Answered,
+            });
+        erase(&here, "key", &id).await;
+        here.until(|it| it.parked_keys == 1).await;
+        switch(&here, true).await.unwrap();
+        assert_eq!(there.read("key").await, "x");
+    });
+}
+
+const HALF_DONE: [&str; 4] = ["a", "b", "c", "d"];
+
+fn cut_gateways_from(site: &Site, node: usize) {
+    let node = site.cluster.machines[node].lock().id;
+    for gateway in &site.cluster.gateways.0 {
+        site.cluster.world.network.cut(gateway.lock().id(), node);
+    }
+}
+
+/// Switches while writes lie only on the first node, which is slow or away. Afterwards, reads choose what is left of them.
+async fn switch_amid_writes(here: &Site, there: &Site, is_away: bool) {
+    pair(here, there).await;
+    here.send("PUT /bucket/warm", "x").await;
+    here.catch_up().await;
+    let (network, writer) = (&here.cluster.world.network, &here.cluster.gateways.0[1]);
+    let [holder, others @ ..] = [0, 1, 2].map(|at: usize| here.cluster.machines[at].lock().id);
+    network.delay("Accept", Duration::from_millis(200));
+    let interrupt = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        for node in others {
+            network.cut(writer.lock().id(), node);
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+    let lines = HALF_DONE.map(|key| format!("PUT /bucket/{key}"));
+    let writes = futures_util::future::join_all(lines.iter().map(|it| here.send(it, "late")));
+    tokio::select! {
+        biased;
+        () = interrupt => writer.lock().crash(),
+        ids = writes => panic!("a minority has acknowledged {ids:?}"),
+    }
+    network.mend();
+    writer.lock().start();
+    // No repair may come before the switch.
+    for node in others {
+        network.cut(holder, node);
+        network.cut(node, holder);
+    }
+    match is_away {
+        true => cut_gateways_from(here, 0),
+        false => network.slow_down(holder, Duration::from_millis(100)),
+    }
+    pass_seconds(3).await;
+    switch(here, false).await.unwrap();
+    network.mend();
+    pass_seconds(3).await;
+    cut_gateways_from(here, 2);
+    for key in HALF_DONE {
+        here.read(key).await;
+    }
+    network.mend();
+    settle(there).await;
+}
+
+#[test]
+fn a_switch_decides_a_write_that_lies_on_one_replica() {
+    on_sites(false, async |here, there| {
+        switch_amid_writes(&here, &there, false).await;
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn a_write_on_a_replica_that_has_missed_the_switch_is_reported() {
+    on_sites(false, async |here, there| {
+        switch_amid_writes(&here, &there, true).await;
+        assert_eq!(unsent(&here, false).await.unwrap(), HALF_DONE);
+        let replicator = there.replicator();
+        replicator.check_copies("bucket", None).await.unwrap();
+        assert_eq!(there.link().await.evidence.unwrap().extra_keys, 4);
+    });
+}

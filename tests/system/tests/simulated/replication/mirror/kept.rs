@@ -1,0 +1,176 @@
+//! Kept copies and unsent changes: what blocks a switch, and what a discard removes.
+
+use super::*;
+
+#[test]
+fn kept_copies_block_a_switch_until_they_are_discarded() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        // The second time, the follower has written what is erased.
+        for has_switched in [false, true] {
+            let writer = if has_switched { &there } else { &here };
+            writer.send("PUT /bucket/undeleted", "good").await;
+            let marker = writer.send("DELETE /bucket/undeleted", "").await;
+            let object = writer.send("PUT /bucket/secret", "x").await;
+            match has_switched {
+                true => switch(&there, false).await.unwrap(),
+                false => here.catch_up().await,
+            }
+            erase(&here, "undeleted", &marker).await;
+            erase(&here, "secret", &object).await;
+            expect_refusal(&here, &["secret", "undeleted", "unsent bucket --erased"]).await;
+            assert_eq!(there.read("secret").await, "x");
+            assert_eq!(unsent(&there, true).await.unwrap(), ["secret", "undeleted"]);
+            switch(&here, false).await.unwrap();
+            assert_eq!(here.history().await, there.history().await);
+        }
+    });
+}
+
+#[test]
+fn a_version_that_the_follower_has_erased_returns_only_by_a_repair() {
+    let mut settings = Settings::calm();
+    settings.limits.coordinator.scan_page = 1;
+    on_sites_with(settings, false, async |here, there| {
+        for key in ["a", "b", "c"] {
+            here.send(&format!("PUT /bucket/{key}"), "on an earlier page")
+                .await;
+        }
+        let id = here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        erase(&here, "key", &id).await;
+        expect_refusal(&here, &["--force"]).await;
+        switch(&here, true).await.unwrap();
+        expect_refusal(&there, &["replication repair bucket"]).await;
+        assert_eq!(here.read("key").await, "NoSuchKey");
+        let request = CompareRequest {
+            target: "peer-site".to_owned(),
+            ..CompareRequest::default()
+        };
+        let page = there
+            .replicator()
+            .compare("bucket", &request)
+            .await
+            .unwrap();
+        let kinds: Vec<_> = page.differences.iter().map(|it| it.kind).collect();
+        assert_eq!(kinds, [DifferenceKind::Missing]);
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "x");
+    });
+}
+
+#[test]
+fn an_erasure_after_the_comparison_blocks_the_switch() {
+    on_sites(false, async |here, there| {
+        let id = here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        pass_seconds(10).await;
+        // The check lists the follower first, and then the comparison does.
+        let (listed, mut listings) = (Arc::new(tokio::sync::Notify::new()), 0);
+        let signal = Arc::clone(&listed);
+        here.wire.misbehave(move |line| {
+            listings += u32::from(line.contains("versions"));
+            if listings == 2 {
+                signal.notify_one();
+            }
+            Fate::Answered
+        });
+        let erasing = async {
+            listed.notified().await;
+            erase(&here, "key", &id).await;
+        };
+        tokio::join!(erasing, expect_refusal(&here, &["--erased"]));
+        here.send("PUT /bucket/key", "again").await;
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn unsent_changes_are_no_kept_copies() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        for key in ["deleted", "opened"] {
+            here.send(&format!("PUT /bucket/{key}"), "x").await;
+        }
+        set_acl(&here, "deleted", "public-read").await;
+        pair(&here, &there).await;
+        here.wire.cut();
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("PUT /bucket/new", "unsent").await;
+        set_acl(&here, "opened", "public-read").await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        assert_eq!(
+            unsent(&here, false).await.unwrap(),
+            ["deleted", "new", "opened"]
+        );
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        assert!(unsent(&here, true).await.unwrap().is_empty());
+        settle(&there).await;
+        there
+            .replicator()
+            .check_copies("bucket", None)
+            .await
+            .unwrap();
+        assert_eq!(there.link().await.evidence.unwrap().extra_keys, 2);
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        assert_eq!(here.history().await, there.history().await);
+        assert!(is_public(&there, "opened").await);
+    });
+}
+
+#[test]
+fn a_kept_change_stays_behind_a_marker_that_the_follower_has_removed() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/other", "x").await;
+        pair(&here, &there).await;
+        here.wire.cut();
+        here.send("PUT /bucket/key", "unsent").await;
+        pass_seconds(3).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        let object = there.send("PUT /bucket/key", "later").await;
+        let marker = there.send("DELETE /bucket/key", "").await;
+        settle(&there).await;
+        // As lifecycle rules would.
+        erase(&there, "key", &object).await;
+        erase(&there, "key", &marker).await;
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        for site in [&here, &there] {
+            assert_eq!(site.read("key").await, "NoSuchKey");
+        }
+        assert_eq!(there.history().await.len(), 3);
+    });
+}
+
+#[test]
+fn a_discard_spares_what_was_erased_after_the_fetch() {
+    on_sites(false, async |here, there| {
+        let mut versions = Vec::new();
+        for key in ["saved", "grown", "grown", "late"] {
+            versions.push((key, here.send(&format!("PUT /bucket/{key}"), "x").await));
+        }
+        pair(&here, &there).await;
+        for (key, id) in &versions[..2] {
+            erase(&here, key, id).await;
+        }
+        let saved = list_unsent(&there, true, None).await.unwrap();
+        for (key, id) in &versions[2..] {
+            erase(&here, key, id).await;
+        }
+        for change in list_unsent(&there, true, Some(&saved)).await.unwrap() {
+            assert_eq!(change.error.is_none(), change.key == "saved", "{change:?}");
+        }
+        assert_eq!(
+            unsent(&there, true).await.unwrap(),
+            ["grown", "grown", "late"]
+        );
+        assert_eq!(here.history().await, there.history().await);
+    });
+}

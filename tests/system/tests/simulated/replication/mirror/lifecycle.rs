@@ -1,0 +1,151 @@
+//! Lifecycle rules spare what the other site shows.
+
+use super::*;
+
+const OLDER_VERSIONS: &str =
+    "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
+
+#[test]
+fn the_followers_rules_spare_what_the_leader_has() {
+    on_sites(false, async |here, there| {
+        let mut ids = Vec::new();
+        for body in ["old", "good", "bad"] {
+            ids.push(here.send("PUT /bucket/key", body).await);
+        }
+        pair(&here, &there).await;
+        erase(&here, "key", &ids[0]).await;
+        erase(&here, "key", &ids[2]).await;
+        let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
+        there.wire.cut();
+        there.expire(OLDER_VERSIONS).await;
+        pass_seconds(25).await;
+        assert_eq!([read(0).await, read(1).await], ["old", "good"]);
+        there.wire.mend();
+        pass_seconds(20).await;
+        assert_eq!([read(0).await, read(1).await], ["NoSuchVersion", "good"]);
+    });
+}
+
+#[test]
+fn the_followers_rules_spare_what_an_older_leader_may_have_lost() {
+    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+        let mut ids = Vec::new();
+        for body in ["replaced", "shared", "lost", "lost too"] {
+            ids.push(here.send("PUT /bucket/key", body).await);
+        }
+        pair(&here, &there).await;
+        // Without announcements, a rollback looks the same.
+        for at in [0, 2, 3] {
+            erase(&here, "key", &ids[at]).await;
+        }
+        let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
+        there.expire(OLDER_VERSIONS).await;
+        pass_seconds(25).await;
+        assert_eq!([read(0).await, read(2).await], ["NoSuchVersion", "lost"]);
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(20).await;
+        assert_eq!([read(1).await, read(2).await], ["shared", "NoSuchVersion"]);
+    });
+}
+
+#[test]
+fn the_rules_of_a_leader_that_is_cut_off_spare_what_the_follower_shows() {
+    on_sites(false, async |here, there| {
+        let replaced = here.send("PUT /bucket/overwritten", "replaced").await;
+        for key in ["deleted", "hidden", "overwritten"] {
+            here.send(&format!("PUT /bucket/{key}"), "shared").await;
+        }
+        here.send("PUT /bucket/hidden?legal-hold", HOLD).await;
+        here.send("DELETE /bucket/hidden", "").await;
+        pair(&here, &there).await;
+        pass_seconds(60).await;
+        here.catch_up().await;
+        here.wire.cut();
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("DELETE /bucket/hidden", "").await;
+        here.send("PUT /bucket/overwritten", "unsent").await;
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(40).await;
+        let replaced = format!("overwritten?versionId={replaced}");
+        assert_eq!(here.read(&replaced).await, "NoSuchVersion");
+
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        let request = UnsentRequest {
+            discard: true,
+            ..UnsentRequest::default()
+        };
+        let page = here.replicator().unsent_page("bucket", &request).await;
+        assert_eq!(page.unwrap().changes.len(), 3);
+        for key in ["deleted", "hidden", "overwritten"] {
+            assert_eq!(here.read(key).await, there.read(key).await, "{key}");
+        }
+    });
+}
+
+#[test]
+fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
+    on_sites(false, async |here, there| {
+        let good = here.send("PUT /bucket/key", "good").await;
+        let bad = here.send("PUT /bucket/key", "bad").await;
+        pair_with(&here, &there, true).await;
+        // Only this site has short days.
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(20).await;
+        let good = format!("key?versionId={good}");
+        assert_eq!(here.read(&good).await, "NoSuchVersion");
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        erase(&there, "key", &bad).await;
+        there.catch_up().await;
+        assert_eq!(here.read("key").await, "good");
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn an_expiry_reaches_the_site_that_wrote_the_object() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        let requests = there.wire.requests.lock().clone();
+        assert!(
+            requests.iter().all(|it| !it.contains("/bucket/key")),
+            "{requests:?}"
+        );
+        there
+            .expire("<Expiration><Days>1</Days></Expiration>")
+            .await;
+        pass_seconds(16).await;
+        settle(&there).await;
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}
+
+/// The link is down while the object expires, so no event names its marker, as after an upgrade.
+#[test]
+fn a_copy_sends_no_expiry_that_was_kept_back() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        there.wire.cut();
+        there.act(LinkAction::Remove).await;
+        there
+            .expire("<Expiration><Days>1</Days></Expiration>")
+            .await;
+        pass_seconds(16).await;
+        there.wire.mend();
+        settle(&there).await;
+        assert_eq!(here.read("key").await, "x");
+        expect_refusal(&there, &["replication repair bucket"]).await;
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}
