@@ -44,20 +44,15 @@ impl Replicator {
         keys: BTreeSet<ObjectKey>,
     ) -> Result<Removable, ReplicationError> {
         let link = &self.link_to_primary(&Arc::new(bucket.clone())).await?;
-        let questions = keys.into_iter().map(|key| {
-            async move {
-                let here = self.objects.history(bucket, &key).versions().await?;
-                let (mut absent, shared) = link.look_up(&key, &here).await?;
-                // An earlier release announces nothing, so it may have lost whatever it has not replaced.
-                absent.retain(|it| link.can(Capability::Mirror) || Some(*it) < shared);
-                Ok::<_, ReplicationError>((key, absent))
-            }
-            .boxed()
+        let removable = self.select_versions(bucket, keys, |key, here| async move {
+            let (mut absent, shared) = link.look_up(&key, &here).await?;
+            // An earlier release announces nothing, so it may have lost whatever it has not replaced.
+            absent.retain(|it| link.can(Capability::Mirror) || Some(*it) < shared);
+            Ok(absent)
         });
-        let questions = questions.collect();
-        let answers = run_all(questions).await;
+        let removable = removable.await;
         link.check_intact().await?;
-        answers.into_iter().collect()
+        removable
     }
 
     /// The versions of these keys below one that has reached the follower. A leader's lifecycle rules may remove no others, because
@@ -81,27 +76,40 @@ impl Replicator {
             LinkState::Failing => None,
             _ => (self.open_link(&surveyed.bucket, &name.destination).await).ok(),
         };
-        let questions = keys.into_iter().map(|key| {
-            async move {
-                let here = self.objects.history(bucket, &key).versions().await?;
-                let mut all: BTreeSet<Ballot> = here.iter().map(|it| it.position).collect();
-                if here.iter().any(|it| it.object.is_some()) {
-                    let mut arrived = all
-                        .iter()
-                        .copied()
-                        .rfind(|it| Some(it.time.ms()) < arrived_ms);
-                    if let Some(link) = link.as_ref().filter(|_| arrived.as_ref() != all.last()) {
-                        arrived = arrived.max(link.look_up(&key, &here).await?.1);
-                    }
-                    all.retain(|it| Some(*it) < arrived);
+        let removable = self.select_versions(bucket, keys, |key, here| async move {
+            let mut all: BTreeSet<Ballot> = here.iter().map(|it| it.position).collect();
+            if here.iter().any(|it| it.object.is_some()) {
+                let mut positions = all.iter().copied();
+                let mut arrived = positions.rfind(|it| Some(it.time.ms()) < arrived_ms);
+                if let Some(link) = link.as_ref().filter(|_| arrived.as_ref() != all.last()) {
+                    arrived = arrived.max(link.look_up(&key, &here).await?.1);
                 }
-                Ok::<_, ReplicationError>((key, all))
+                all.retain(|it| Some(*it) < arrived);
             }
-            .boxed()
+            Ok(all)
         });
-        let questions = questions.collect();
-        let answers: Result<Removable, _> = run_all(questions).await.into_iter().collect();
-        answers.map(Some)
+        removable.await.map(Some)
+    }
+
+    /// Reads the versions of several keys at once, and lets `select` choose among each key's.
+    async fn select_versions<F>(
+        &self,
+        bucket: &Bucket,
+        keys: BTreeSet<ObjectKey>,
+        select: impl Fn(ObjectKey, Vec<HistoryEntry>) -> F + Send + Sync,
+    ) -> Result<Removable, ReplicationError>
+    where
+        F: Future<Output = Result<BTreeSet<Ballot>, ReplicationError>> + Send,
+    {
+        let (select, mut questions) = (&select, Vec::new());
+        for key in keys {
+            let question = async move {
+                let here = self.objects.history(bucket, &key).versions().await?;
+                select(key.clone(), here).await.map(|it| (key, it))
+            };
+            questions.push(question.boxed());
+        }
+        run_all(questions).await.into_iter().collect()
     }
 }
 
