@@ -12,7 +12,7 @@ use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::site::{
-    AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite,
+    AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite, NEEDS_SCHEDULE,
     PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, REPLACED, SiteDifference,
     SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
@@ -200,7 +200,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         options,
     };
     let added = client.call(PutSite { body: body.clone() }).await;
-    if body.requires_schedule && matches!(added, Err(AdminError::Refused { .. })) {
+    if body.requires_schedule && added.as_ref().is_err_and(lacks_schedule) {
         body.requires_schedule = false;
         client.call(PutSite { body }).await.map_err(strict)?;
         anstream::eprintln!("warning: {NO_SCHEDULE}");
@@ -214,6 +214,11 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         );
     }
     Ok(code)
+}
+
+/// Whether the follower has confirmed no schedule. A leader of 0.4.0 cannot ask, and refuses the unknown field with 422.
+fn lacks_schedule(error: &AdminError) -> bool {
+    matches!(error, AdminError::Refused { status, problem } if *status == 422 || problem.message.contains(NEEDS_SCHEDULE))
 }
 
 /// A new invitation of the other site, unless the two are paired already.
@@ -370,4 +375,29 @@ fn row(difference: &SiteDifference) -> Vec<String> {
         printable(&difference.name).into_owned(),
         printable(what).into_owned(),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_admin_api::message::Problem;
+
+    #[test]
+    fn only_a_missing_schedule_leads_to_a_second_try() {
+        let unscheduled = "the other site says: a full mirror needs snapshots at the follower";
+        for (status, message, is_retried) in [
+            (424, unscheduled, true),
+            (422, "unknown field `requires_schedule`", true),
+            (424, "the other site does not know this pairing", false),
+            (503, "another gateway is comparing the sites", false),
+            (400, "this site follows the other", false),
+        ] {
+            let problem = Problem {
+                code: String::new(),
+                message: message.to_owned(),
+            };
+            let error = AdminError::Refused { status, problem };
+            assert_eq!(lacks_schedule(&error), is_retried, "{message}");
+        }
+    }
 }

@@ -10,6 +10,8 @@ use utoipa::ToSchema;
 pub const SITE_REMOTE: &str = "peer-site";
 /// Begins the name of a difference that only notes that the leader's change has replaced the follower's.
 pub const REPLACED: &str = "replaced/";
+/// Is part of the refusal of a follower that confirms no schedule. Sites send refusals as text, so it never changes.
+pub const NEEDS_SCHEDULE: &str = "a full mirror needs snapshots at the follower";
 
 endpoints! {
     /// Shows whether this site leads or follows another, and what differs.

@@ -12,7 +12,7 @@ use crate::inventory::{Inventory, Item};
 use crate::record::{Ledger, Pair, Report, Standing};
 use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::RemoteDefinition;
-use ringfort_admin_api::site::{SiteDifference, SiteOptions};
+use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteDifference, SiteOptions};
 use ringfort_catalog::{SITE_KEY_ID, site_key_secret};
 use ringfort_kms::SecretKey;
 use ringfort_remote::{RemoteError, RemoteStore};
@@ -28,6 +28,8 @@ pub const PATH: &str = "/_ringfort/site";
 /// The longest request.
 pub const MESSAGE_BYTES_MAX: usize = 48 << 20;
 const REQUEST: &[u8] = b"request";
+/// 0.4.0 also answers so to a purpose that it does not know.
+pub(crate) const UNREADABLE: &str = "the message is not from the paired site";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -144,7 +146,7 @@ impl Peer<'_> {
         standing: Standing,
         purpose: Purpose,
     ) -> Result<(Standing, Option<Box<Outcome>>), SiteError> {
-        let level = 4 + u8::from(matches!(purpose, Purpose::GreetIfScheduled));
+        let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
         let request = encode(&Request { standing, purpose });
         let body = self.secret.seal(REQUEST, &request, self.environment);
         let context = answer_context(&body);
@@ -154,12 +156,15 @@ impl Peer<'_> {
                 Some(Answer::Failed(why)) => format!("the other site says: {why}"),
                 None => "the answer is not from the paired site: check its address".to_owned(),
             },
+            Err(RemoteError::Refused { message, .. }) if needs_schedule && message == UNREADABLE => {
+                format!("{NEEDS_SCHEDULE}: upgrade it, and run `ringfort site schedule` there")
+            }
             Err(
                 error @ RemoteError::Refused {
                     status: 400..=404, ..
                 },
             ) => format!(
-                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level {level} ({error})"
+                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level 4 ({error})"
             ),
             Err(error) => error.to_string(),
         };

@@ -8,12 +8,12 @@
 //! So a gateway may stop anywhere, for any time, and can undo nothing when it goes on.
 
 use crate::inventory::SETTINGS;
-use crate::protocol::{Answer, Offer, Outcome, Purpose, Request, open_request, seal_answer};
+use crate::protocol::{self, Answer, Offer, Outcome, Purpose, Request, open_request, seal_answer};
 use crate::record::{Ledger, Pair, Pairing, Standing};
 use crate::work::{Change, Work};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
-use ringfort_admin_api::site::SiteOptions;
+use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteOptions};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ impl Sites {
     pub async fn receive(&self, body: &[u8]) -> Result<Vec<u8>, SiteError> {
         let mut pair = self.pair().await?;
         let request = open_request(&pair.secret, body)
-            .ok_or_else(|| SiteError::invalid("the message is not from the paired site"))?;
+            .ok_or_else(|| SiteError::invalid(protocol::UNREADABLE))?;
         let answer = match self.answer(&mut pair, request).await {
             Ok(outcome) => Answer::Done(pair.pairing.standing(), outcome.map(Box::new)),
             Err(error) => Answer::Failed(error.to_string()),
@@ -42,9 +42,8 @@ impl Sites {
         let Request { standing, purpose } = &request;
         let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
         if needs_schedule && self.catalog.site_schedule().await?.is_none() {
-            return Err(SiteError::invalid(
-                "a full mirror needs snapshots at the follower: first run `ringfort site schedule` there",
-            ));
+            let why = format!("{NEEDS_SCHEDULE}: first run `ringfort site schedule` there");
+            return Err(SiteError::Invalid(why));
         }
         let meet = |pairing: &mut Pairing| {
             pairing.meet(standing)?;
