@@ -120,6 +120,9 @@ pub(super) async fn fail_over(
             false => print_roles(&handover.roles),
         }
     })?;
+    for warning in &handover.warnings {
+        anstream::eprintln!("warning: {}", printable(warning));
+    }
     match &handover.why {
         Some(why) => Err(Failure::failed(printable(why))),
         None if handover.roles.is_empty() => Err(Failure::failed(NONE_APPLIES)),
@@ -137,9 +140,6 @@ fn print_switch(handover: &Handover) {
     }
     for bucket in &handover.staying {
         anstream::println!("{bucket}: NOT SWITCHED, because it is not replicated there");
-    }
-    for warning in &handover.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
     }
     if let Some(ms) = handover.paused_ms {
         anstream::println!(

@@ -32,6 +32,7 @@ const COMPARE_MAX: Duration = Duration::from_secs(10);
 /// How long a successor is asked again whether it has taken over.
 const CONFIRM_MAX: Duration = Duration::from_secs(15);
 const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete, so erased objects may be back and copies may have weaker encryption: run `ringfort layout apply --level 5` at both sites";
+const UNSETTLED: &str = "not every node has answered in time, so a write that failed before the switch may appear later, and only at this site: once all nodes are up, run `ringfort replication unsent --all` here";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 impl Replicator {
@@ -64,7 +65,8 @@ impl Replicator {
                     warnings.push(BELOW_LEVEL.to_owned());
                 }
                 fenced_at = Some(Instant::now());
-                delay = self.switch_all(&leaving, &peers, request.force).await?;
+                let switch = self.switch_all(&leaving, &peers, request.force, &mut warnings);
+                delay = switch.await?;
             }
         }
         if delay.is_none() {
@@ -213,9 +215,12 @@ impl Replicator {
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
         is_forced: bool,
+        warnings: &mut Vec<String>,
     ) -> Result<Option<Delay>, ReplicationError> {
-        let outcome = self.fence_and_hand_over(buckets, peers, is_forced).await;
+        let outcome = self.fence_and_hand_over(buckets, peers, is_forced, warnings);
+        let outcome = outcome.await;
         if !matches!(outcome, Ok(None)) {
+            warnings.clear();
             let lifts = buckets.iter().map(|it| self.lift_fence(it).boxed());
             let lifts = lifts.collect();
             all_of(buckets, run_all(lifts).await)?;
@@ -230,6 +235,7 @@ impl Replicator {
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
         is_forced: bool,
+        warnings: &mut Vec<String>,
     ) -> Result<Option<Delay>, ReplicationError> {
         let fences = buckets.iter().zip(peers);
         let fences = fences.map(|(bucket, peer)| {
@@ -238,7 +244,9 @@ impl Replicator {
         });
         let fences = fences.collect();
         let fenced = all_of(buckets, run_all(fences).await)?;
-        self.settle_all(&fenced).await;
+        if !self.settle_all(&fenced).await {
+ warnings.push(UNSETTLED.to_owned());
+}
         if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, is_forced).await? {
             return Ok(Some(Delay::Blocked(format!(
                 "the last changes did not arrive in time, so writes go on here: {behind}"
@@ -255,24 +263,25 @@ impl Replicator {
     }
 
     /// Decides the writes that the fences have met half-way, or a repair could choose one after the drain. That needs every member.
-    /// Nobody has acknowledged these writes, so a member that is down does not prevent the switch.
+    /// Nobody has acknowledged these writes, so a member that is down does not prevent the switch. Returns whether all are decided.
     #[boxed]
-    async fn settle_all(&self, fenced: &[Arc<Bucket>]) {
+    async fn settle_all(&self, fenced: &[Arc<Bucket>]) -> bool {
         let end = Instant::now() + SETTLE_MAX;
         let settled = fenced.iter().map(|bucket| {
             async move {
                 let settled = self.catalog.coordinator().settle_earlier_writes(bucket.reference);
                 let error = match timeout_at(end, settled).await {
-                    Ok(Ok(())) => return,
+                    Ok(Ok(())) => return true,
                     Ok(Err(error)) => error.to_string(),
                     Err(elapsed) => elapsed.to_string(),
                 };
-                tracing::warn!(bucket = bucket.name.as_str(), %error, "a write that failed during the switch may appear only at this site; `ringfort replication unsent` then lists it");
+                tracing::warn!(bucket = bucket.name.as_str(), %error, "cannot decide the half-done writes before a switch");
+                false
             }
             .boxed()
         });
         let settled = settled.collect();
-        run_all(settled).await;
+        !run_all(settled).await.contains(&false)
     }
 
     #[boxed]

@@ -54,13 +54,13 @@ fn all(force: bool) -> RoleChange {
     }
 }
 
-/// The error is the refusal.
-async fn switch(leader: &Site, force: bool) -> Result<(), String> {
+/// Returns the warnings. The error is the refusal.
+async fn switch(leader: &Site, force: bool) -> Result<Vec<String>, String> {
     let (admin, mut last) = (leader.cluster.admin(0), None);
     for _ in 0..30 {
         let handover = admin.call(PostHandover { body: all(force) }).await.unwrap();
         if handover.is_refused || handover.outcome == HandoverOutcome::Done {
-            return handover.why.map_or(Ok(()), Err);
+            return handover.why.map_or(Ok(handover.warnings), Err);
         }
         last = handover.why;
         pass_seconds(1).await;

@@ -117,7 +117,9 @@ async fn switch_amid_writes(here: &Site, there: &Site, is_away: bool) {
         false => network.slow_down(holder, Duration::from_millis(100)),
     }
     pass_seconds(3).await;
-    switch(here, false).await.unwrap();
+    let warnings = switch(here, false).await.unwrap();
+    let has_warned = warnings.iter().any(|it| it.contains("replication unsent"));
+    assert_eq!(has_warned, is_away, "{warnings:?}");
     network.mend();
     pass_seconds(3).await;
     cut_gateways_from(here, 2);

@@ -13,7 +13,7 @@ fn kept_copies_block_a_switch_until_they_are_discarded() {
             let marker = writer.send("DELETE /bucket/undeleted", "").await;
             let object = writer.send("PUT /bucket/secret", "x").await;
             match has_switched {
-                true => switch(&there, false).await.unwrap(),
+                true => drop(switch(&there, false).await.unwrap()),
                 false => here.catch_up().await,
             }
             erase(&here, "undeleted", &marker).await;
