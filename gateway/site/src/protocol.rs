@@ -156,7 +156,9 @@ impl Peer<'_> {
                 Some(Answer::Failed(why)) => format!("the other site says: {why}"),
                 None => "the answer is not from the paired site: check its address".to_owned(),
             },
-            Err(RemoteError::Refused { message, .. }) if needs_schedule && message == UNREADABLE => {
+            Err(RemoteError::Refused { message, .. })
+                if needs_schedule && message == UNREADABLE =>
+            {
                 format!("{NEEDS_SCHEDULE}: upgrade it, and run `ringfort site schedule` there")
             }
             Err(

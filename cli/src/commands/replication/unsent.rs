@@ -200,6 +200,10 @@ async fn fetch(
     let (partial, mut offset) = (path.with_file_name(partial), 0);
     let failed = |error| cannot_write(path, &error);
     let mut file = File::create(&partial).map_err(failed)?;
+    let give_up = |why: String| {
+        std::fs::remove_file(&partial).map_err(failed)?;
+        Ok::<_, Failure>(Some(why))
+    };
     while offset < change.size {
         let body = UnsentRead {
             key: change.key.clone(),
@@ -226,10 +230,10 @@ async fn fetch(
                     path.display()
                 )));
             }
-            Err(error) => return Ok(Some(error.to_string())),
+            Err(error) => return give_up(error.to_string()),
         };
         let Some(piece) = piece else {
-            return Ok(Some("the server's answer has no bytes".to_owned()));
+            return give_up("the server's answer has no bytes".to_owned());
         };
         file.write_all(&piece).map_err(failed)?;
         offset += piece.len() as u64;

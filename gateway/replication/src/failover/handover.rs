@@ -245,8 +245,8 @@ impl Replicator {
         let fences = fences.collect();
         let fenced = all_of(buckets, run_all(fences).await)?;
         if !self.settle_all(&fenced).await {
- warnings.push(UNSETTLED.to_owned());
-}
+            warnings.push(UNSETTLED.to_owned());
+        }
         if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, is_forced).await? {
             return Ok(Some(Delay::Blocked(format!(
                 "the last changes did not arrive in time, so writes go on here: {behind}"
