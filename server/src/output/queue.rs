@@ -17,6 +17,9 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(2);
 /// Lines that follow each other within this time are gathered for as long, so that they share a wake-up and a write.
 const GATHER_FOR: Duration = Duration::from_millis(2);
+/// After so many bytes without a pause, the log is busy: the thread sleeps for longer, and no line has to wake it.
+const BUSY_BYTES: usize = 2_048;
+const BUSY_GATHER_FOR: Duration = Duration::from_millis(20);
 const TOO_SLOW: &str = "its reader has stalled or is too slow";
 
 /// Makes the line that tells a recovered sink how many it has missed, and why.
@@ -34,7 +37,8 @@ pub(super) struct Queue {
 
 #[derive(Default)]
 struct State {
-    lines: VecDeque<Vec<u8>>,
+    /// Whole lines, in groups that take one write each.
+    batches: VecDeque<Vec<u8>>,
     bytes: usize,
     /// The start of the write in progress.
     writing_since: Option<Instant>,
@@ -77,13 +81,11 @@ impl Queue {
 
     /// Never waits for the sink.
     pub(super) fn push(&self, line: &[u8]) {
-        let line = line.to_vec();
         let mut state = self.state.lock();
         if state.bytes + line.len() > self.bytes_max {
-            self.count_dropped(&mut state, &line, TOO_SLOW);
+            self.count_dropped(&mut state, line, TOO_SLOW);
         } else {
-            state.bytes += line.len();
-            state.lines.push_back(line);
+            state.append(line);
         }
         self.filled.notify_one();
     }
@@ -114,12 +116,14 @@ impl Queue {
 
     fn run(&self, mut sink: Sink, notice: GapNotice) {
         let mut state = self.state.lock();
+        let mut burst_bytes = 0_usize;
         loop {
             if state.is_drained() {
-                state.lines.shrink_to(1_024);
                 self.drained.notify_all();
                 if state.gap_since.is_some() {
                     self.filled.wait_for(&mut state, PROBE_EVERY);
+                } else if std::mem::take(&mut burst_bytes) >= BUSY_BYTES {
+                    MutexGuard::unlocked(&mut state, || std::thread::sleep(BUSY_GATHER_FOR));
                 } else {
                     let idle_since = Instant::now();
                     self.filled.wait(&mut state);
@@ -129,7 +133,9 @@ impl Queue {
                 }
             }
             state.writing_since = Some(Instant::now());
-            if let Some(batch) = state.take_batch() {
+            if let Some(batch) = state.batches.pop_front() {
+                state.bytes -= batch.len();
+                burst_bytes += batch.len();
                 let written = MutexGuard::unlocked(&mut state, || sink.write_lines(&batch));
                 state.has_write_failed = written.is_err();
                 if let Err((rest, error)) = written {
@@ -161,24 +167,22 @@ impl State {
     /// Whether nothing is left that the sink would take.
     fn is_drained(&self) -> bool {
         let owes_notice = self.gap_since.is_some() && !self.has_write_failed;
-        self.lines.is_empty() && self.writing_since.is_none() && !owes_notice
+        self.batches.is_empty() && self.writing_since.is_none() && !owes_notice
     }
 
     fn stalled_since(&self) -> Option<Instant> {
         self.writing_since.filter(|it| it.elapsed() >= STALL)
     }
 
-    fn take_batch(&mut self) -> Option<Vec<u8>> {
-        let mut batch = self.lines.pop_front()?;
-        batch.reserve(self.bytes.min(BATCH_BYTES_MAX).saturating_sub(batch.len()));
-        while let Some(next) = self.lines.front()
-            && batch.len() + next.len() <= BATCH_BYTES_MAX
-        {
-            batch.extend_from_slice(next);
-            self.lines.pop_front();
+    fn append(&mut self, line: &[u8]) {
+        self.bytes += line.len();
+        match self.batches.back_mut() {
+            Some(last) if last.len() + line.len() <= BATCH_BYTES_MAX => {
+                last.reserve_exact(BATCH_BYTES_MAX - last.len());
+                last.extend_from_slice(line);
+            }
+            _ => self.batches.push_back(line.to_vec()),
         }
-        self.bytes -= batch.len();
-        Some(batch)
     }
 }
 

@@ -13,6 +13,7 @@ struct Device {
     text: String,
     room: usize,
     calls: usize,
+    longest_write: usize,
 }
 
 /// Stalls while the test holds the lock.
@@ -22,6 +23,7 @@ impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut device = self.0.lock();
         device.calls += 1;
+        device.longest_write = device.longest_write.max(bytes.len());
         match (device.calls, bytes.len().min(device.room).min(7)) {
             (1, _) => Err(ErrorKind::WouldBlock.into()),
             (2, _) => Err(ErrorKind::Interrupted.into()),
@@ -64,6 +66,8 @@ fn each_line_of_a_burst_is_written_in_order_or_counted() {
         assert!(written.is_sorted_by(|one, next| one < next));
         assert_eq!(written.len() as u64 + status.dropped, 10_000);
         assert_eq!((status.dropped == 0, status.failing_since), (fits, None));
+        // As many whole lines as a pipe takes at once.
+        assert!(!fits || device.lock().longest_write == 4_095);
         assert!(fits || text.ends_with(&format!("missed {}\n", status.dropped)));
     }
 }
