@@ -2,6 +2,7 @@
 
 use crate::blocking::wait_in_place;
 use rustix::fs::{Mode, OFlags};
+use std::fmt::Debug;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -24,6 +25,8 @@ static DEV_NULL: LazyLock<Option<OwnedFd>> = LazyLock::new(|| {
 #[derive(Clone, Debug)]
 pub struct FileRange {
     file: Arc<File>,
+    /// Dropped after `file`.
+    _owner: Option<Arc<dyn Debug + Send + Sync>>,
     offset: u64,
     left: usize,
     loaded_at: Instant,
@@ -35,6 +38,7 @@ impl FileRange {
     pub fn load(file: &Arc<File>, offset: u64, len: usize) -> Option<Self> {
         let mut range = Self {
             file: Arc::clone(file),
+            _owner: None,
             offset,
             left: len,
             loaded_at: Instant::now(),
@@ -45,6 +49,11 @@ impl FileRange {
         }
         range.loaded_at = Instant::now();
         Some(range)
+    }
+
+    /// Keeps the file's owner alive as long as this range, so that the owner closes the file.
+    pub fn hold(&mut self, owner: Arc<impl Debug + Send + Sync + 'static>) {
+        self._owner = Some(owner);
     }
 
     /// How many bytes have not been sent.

@@ -258,13 +258,17 @@ impl Engine {
         let read = self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
                 inner.prefetch(segment, chunk, &range);
-                read_ciphertext(
+                let mut found = read_ciphertext(
                     &*segment.file,
                     &segment.salt,
                     &chunk.location,
                     range.clone(),
                     accepts_file,
-                )
+                )?;
+                if let Some(Ciphertext::File(file)) = &mut found {
+                    file.hold(Arc::clone(segment));
+                }
+                Ok(found)
             })
         });
         Ok(read.await?.flatten())
@@ -320,7 +324,7 @@ impl Inner {
     fn with_chunk<T>(
         &self,
         id: ChunkId,
-        read: impl Fn(&SegmentFile, &ChunkEntry) -> Result<T, EngineError>,
+        read: impl Fn(&Arc<SegmentFile>, &ChunkEntry) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         let look_up = || self.store.chunk(id);
         let found = self

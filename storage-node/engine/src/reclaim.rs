@@ -77,6 +77,8 @@ pub(crate) struct Compactor {
     level: Mutex<LiveLevel>,
     /// The segments that only have to be unlinked, each with the last checkpoint that began before it was empty.
     emptied: Mutex<BTreeMap<u64, u64>>,
+    /// Unlinked segments, until their readers have gone. The last handle frees the blocks, which is too slow for a request.
+    unlinked: Mutex<Vec<Arc<SegmentFile>>>,
 }
 
 /// Copies in flight.
@@ -129,6 +131,7 @@ impl Compactor {
             checkpointer,
             cursor: Mutex::new(None),
             emptied: Mutex::default(),
+            unlinked: Mutex::default(),
         }
     }
 
@@ -146,6 +149,7 @@ impl Compactor {
         let mut cursor = self.cursor.lock();
         let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
+        self.unlinked.lock().retain(|it| Arc::strong_count(it) > 1);
         // The writer's thread has no account.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
         if copied > 0 && self.store.does_seek() {
@@ -418,7 +422,7 @@ impl Compactor {
         })
     }
 
-    fn unlink(&self, segment: &SegmentFile, is_indexed: bool) -> Result<u64, EngineError> {
+    fn unlink(&self, segment: &Arc<SegmentFile>, is_indexed: bool) -> Result<u64, EngineError> {
         if !is_indexed {
             self.checkpointer.run_one()?;
         }
@@ -437,6 +441,7 @@ impl Compactor {
         // Only now: as long as a rebuild could find the file, removals of its records must stay live.
         self.store.state.write().segments.remove(segment.number);
         self.emptied.lock().remove(&segment.number);
+        self.unlinked.lock().push(Arc::clone(segment));
         self.store.ask_free_bytes();
         Ok(freed)
     }

@@ -7,9 +7,11 @@
 use crate::support::{BUCKET, ballot, chunk, chunk_id, object, pattern, row};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
-use ringfort_engine::{Engine, EngineError, EngineOptions};
+use ringfort_engine::{Ciphertext, Engine, EngineError, EngineOptions, Mutation, testing};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
+use ringfort_types::data_key::DataKey;
+use ringfort_wire::seal::ChunkSealer;
 use std::io::IoSlice;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -49,6 +51,51 @@ async fn a_body_from_the_page_cache_is_verified() {
         .unwrap();
     let body = engine.body(&stored).await;
     assert!(matches!(body, Err(EngineError::Corrupt { .. })), "{body:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_frees_a_segment_that_was_being_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let (id, cluster) = (DiskId([1; 16]), ClusterId([2; 16]));
+    let disk = disk(folder.path());
+    let engine = Engine::create(Arc::clone(&disk), id, cluster, options()).unwrap();
+    let mut sealer = ChunkSealer::new(&DataKey::new([7; 32]), [1; 16], 1 << 20);
+    sealer.push(&vec![5; 1 << 20]);
+    let mut stored = testing::chunk(1);
+    let Mutation::Chunk {
+        id, digest, data, ..
+    } = &mut stored
+    else {
+        unreachable!();
+    };
+    (*data, *digest) = sealer.finish();
+    let id = *id;
+    engine.submit(stored).await.unwrap();
+    // A restart closes the segment.
+    drop(engine);
+    let (engine, _) = Engine::open(Arc::clone(&disk), options()).unwrap();
+    let mut paths = disk
+        .list()
+        .unwrap()
+        .into_iter()
+        .filter(|name| name.starts_with("segment-"))
+        .map(|name| folder.path().join(name));
+    let path = paths
+        .find(|it| it.metadata().unwrap().len() > 1 << 20)
+        .unwrap();
+    let observer = std::fs::File::open(&path).unwrap();
+    let len = || observer.metadata().unwrap().len();
+    let before = len();
+
+    let sending = engine.sealed_chunk(id, 0..100, true).await.unwrap();
+    assert!(matches!(sending, Some(Ciphertext::File(_))));
+    engine.submit(Mutation::DeleteChunk { id }).await.unwrap();
+    while engine.compact_once(1 << 20).await.unwrap().has_more {}
+    assert!(!path.exists());
+    drop(sending);
+    assert_eq!(len(), before, "the sender had to free it");
+    engine.compact_once(1 << 20).await.unwrap();
+    assert_eq!(len(), 0, "it was not freed in steps");
 }
 
 #[tokio::test]
