@@ -480,7 +480,7 @@ impl Engine {
     /// Writes the last synced position, as an idle writer thread would. For a caller-driven engine.
     pub fn quiet(&self) {
         if let Some(writer) = &*self.inner.writer.lock() {
-            writer.write_anchor();
+            writer.on_quiet();
         }
     }
 }

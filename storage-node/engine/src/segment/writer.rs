@@ -112,7 +112,7 @@ impl Writer {
                 Wakeup::Work => {
                     self.step();
                 }
-                Wakeup::Quiet => self.write_anchor(),
+                Wakeup::Quiet => self.on_quiet(),
                 Wakeup::Stop => {
                     self.write_anchor();
                     return;
@@ -121,8 +121,15 @@ impl Writer {
         }
     }
 
+    /// Leaves a busy anchor to the next pause, or a commit that arrives now would wait for its syncs too.
+    pub(crate) fn on_quiet(&self) {
+        if !self.store.anchor.is_locked() {
+            self.write_anchor();
+        }
+    }
+
     /// Writes the last synced position; a failed sync closes the gate by itself.
-    pub(crate) fn write_anchor(&self) {
+    fn write_anchor(&self) {
         let horizon = self.store.anchor.lock().facts.horizon;
         if let Err(error) = self.store.write_anchor(horizon)
             && self.store.gate.why().is_none()

@@ -66,6 +66,7 @@ mod tests {
         assert_eq!(store.write_anchor(Timestamp(1)), Ok(()));
         assert!(store.anchored());
         let _busy = store.anchor.lock();
+        engine.quiet();
         assert!(!store.anchored());
     }
 }
