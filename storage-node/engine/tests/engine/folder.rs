@@ -99,6 +99,34 @@ async fn compaction_frees_a_segment_that_was_being_sent() {
 }
 
 #[tokio::test]
+async fn disks_with_the_same_writes_end_their_segments_at_different_places() {
+    let mut lengths = Vec::new();
+    for id in [1, 3] {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, id, cluster) = (disk(folder.path()), DiskId([id; 16]), ClusterId([2; 16]));
+        let options = EngineOptions {
+            segment_bytes: 16 << 20,
+            ..options()
+        };
+        let engine = Engine::create(Arc::clone(&disk), id, cluster, options).unwrap();
+        // Segments grow with the log, and have their full size after 32 MiB.
+        for number in 0..13 {
+            let mut stored = testing::chunk(number);
+            if let Mutation::Chunk { data, .. } = &mut stored {
+                *data = vec![5; 4 << 20].into();
+            }
+            engine.submit(stored).await.unwrap();
+        }
+        let mut names = disk.list().unwrap().into_iter();
+        let newest = names.rfind(|name| name.starts_with("segment-")).unwrap();
+        let len = folder.path().join(newest).metadata().unwrap().len();
+        assert!(((12 << 20)..=(16 << 20)).contains(&len), "{len}");
+        lengths.push(len);
+    }
+    assert_ne!(lengths[0], lengths[1]);
+}
+
+#[tokio::test]
 async fn rows_that_are_submitted_in_groups_need_no_later_write() {
     let folder = tempfile::tempdir().unwrap();
     let (id, cluster) = (DiskId([1; 16]), ClusterId([2; 16]));

@@ -3,7 +3,7 @@
 use super::{END_MARKER_ROOM, Writer};
 use crate::disk::{is_full, is_transient, sync_failed};
 use crate::recovery::io_failure;
-use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
+use crate::segment::file::{HEADER_LEN, SegmentFile, salt, segment_name};
 use crate::segment::location::Position;
 use crate::segment::record_format::{Entry, encode, record_len};
 use crate::segment::zeros::Preallocation;
@@ -28,9 +28,9 @@ impl Writer {
         };
         let wanted = most
             .min(free / 8)
-            .min(EngineOptions::segment_bytes_beside(stored))
-            .max(least);
+            .min(EngineOptions::segment_bytes_beside(stored));
         let number = previous + 1;
+        let wanted = with_jitter(wanted, salt(store.disk_id, store.cluster, number)[0]).max(least);
         let first_sequence = self
             .lowest_recovered
             .unwrap_or(u64::MAX)
@@ -115,6 +115,16 @@ impl Writer {
             state.file = Arc::new(segment.to_read(&self.store.files));
         });
         Ok(())
+    }
+}
+
+/// Shortens a large segment by up to a quarter. Replicas get the same writes, so with equal segments they would all roll at once,
+/// and no majority could commit meanwhile.
+fn with_jitter(len_bytes: u64, random: u8) -> u64 {
+    const LARGE_BYTES: u64 = 16 << 20;
+    match len_bytes {
+        ..LARGE_BYTES => len_bytes,
+        _ => len_bytes - len_bytes / 1_024 * u64::from(random),
     }
 }
 
