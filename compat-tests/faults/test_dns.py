@@ -65,7 +65,7 @@ def test_a_cluster_forms_with_one_name_server_and_heals_with_none(dns, request):
     cluster = Cluster(gateways=1, settings=FEW_PARTITIONS, advertise=lambda it: it.replace("127.0.0.1", NAME)).start()
     request.addfinalizer(cluster.stop)
     s3_client(cluster.endpoints[0], cluster.keys).create_bucket(Bucket="named")
-    assert "a DNS look-up took" in cluster.nodes[1].log_path.read_text()
+    assert cluster.nodes[1].log_with("a DNS look-up took")
 
     def errors(asked):
         return [it["error"] for it in cluster.status(asked)["nodes"] if it["error"]]

@@ -127,8 +127,7 @@ def test_each_kind_is_created_and_removed(store):
     root.user_remove("ann")
     assert (json.loads(root.user_list()), json.loads(root.group_list())) == ({}, [])
     assert "read" not in json.loads(root.policy_list())
-    log = store.process.log_path.read_text()
-    assert "MinioAddUser" in log and SECRET not in log
+    assert SECRET not in store.process.log_with("MinioAddUser")
 
 
 def test_no_route_answers_without_its_right(store):

@@ -102,7 +102,7 @@ def test_mc_admin_learns_the_command(container):
 
 
 def test_only_unused_variables_get_a_warning(container):
-    log = container.process.log_path.read_text()
+    log = container.process.log_with("ignoring MINIO_")
     assert log.count("ignoring MINIO_") == log.count("ignoring MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN") == 1
     assert "hidden-token" not in log
     assert ROOT.secret_key not in log

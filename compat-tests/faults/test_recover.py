@@ -155,7 +155,7 @@ def test_two_of_three_are_lost_for_ever(five, control):
     for node in left:
         history = recover(five, five.nodes.index(node), "--history")["recoveries"]
         assert [h["era"] for h in history] == [1] and lost[0].name in history[0]["what"], history
-        assert "unsafe-recover: " in node.log_path.read_text("utf-8", "replace")
+        assert node.log_with("unsafe-recover: ")
 
     # Everything is written anew, one key is deleted, and replicas are made up for.
     put_all(patient, bucket, OBJECTS - 1, version=1)

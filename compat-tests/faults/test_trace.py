@@ -71,7 +71,7 @@ def test_a_slow_download_shows_while_it_runs_and_without_its_signature(store: St
         ended = next(it for it in map(json.loads, lines) if it["status"])
     assert ended["totals"]["bytes"] == size and ended["totals"]["spent_us"]["client"] > 3e6
     assert url.query.rpartition("=")[2] not in str(ended)
-    assert "a request was slow" in store.process.log_tail()
+    assert store.process.log_with("a request was slow")
 
 
 @pytest.mark.long
