@@ -440,6 +440,7 @@ impl Engine {
     pub async fn compact_once(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
         // Skips the queue of reads: a full disk takes no writes before it has made room.
         self.on_a_thread(move |inner| {
+            inner.reclaimer.free_unlinked();
             let is_pinned = || inner.store.pin.held().is_some();
             if is_pinned() {
                 return Ok(CompactReport::default());

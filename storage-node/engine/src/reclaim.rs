@@ -139,6 +139,11 @@ impl Compactor {
         *self.level.lock() = LiveLevel(0);
     }
 
+    /// Frees the unlinked segments that nobody reads any more. Blocks.
+    pub(crate) fn free_unlinked(&self) {
+        self.unlinked.lock().retain(|it| Arc::strong_count(it) > 1);
+    }
+
     /// Runs one step: copies about `max_bytes`, or finishes a segment. Blocks. `drive` runs the writer if it has no thread of its
     /// own.
     pub(crate) fn run_once(
@@ -149,7 +154,7 @@ impl Compactor {
         let mut cursor = self.cursor.lock();
         let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
-        self.unlinked.lock().retain(|it| Arc::strong_count(it) > 1);
+        self.free_unlinked();
         // The writer's thread has no account.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
         if copied > 0 && self.store.does_seek() {
