@@ -30,6 +30,9 @@ pub(crate) const LEASE: LeaseTerms = LeaseTerms {
 /// How often somebody who waits for the lease asks again.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(50);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// After a comparison that took this long, the job leaves the lease free for as long. Under steady writes the next one is due at
+/// once, and an operator's command would never get its turn.
+const YIELD_FOR: Duration = Duration::from_secs(3);
 /// The pause after a listing, for each register in it.
 const PAUSE_PER_REGISTER: Duration = Duration::from_millis(1);
 /// How many links one step adds.
@@ -94,7 +97,11 @@ impl SharedJob for SiteJob {
         if !self.is_due(&pairing, true).await? {
             return Ok(Step::Done);
         }
+        let began = Instant::now();
         let outcome = self.sites.work(Task::Link).await;
+        if outcome.is_ok() && began.elapsed() >= YIELD_FOR {
+            sleep(YIELD_FOR).await;
+        }
         match self.sites.pairing().await? {
             Some(pairing) if pairing.standing().check_leads().is_ok() => {
                 outcome?;

@@ -11,12 +11,15 @@ use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// What happens to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     /// It is served.
     Answered,
+    /// It is served after this delay.
+    Delayed(Duration),
     /// It never arrives.
     Dropped,
     /// It has its effect, but the answer is lost.
@@ -144,6 +147,10 @@ impl HttpClient for Wire {
             self.requests.lock().push(line);
             let response = match fate {
                 Fate::Answered => self.forward(request).await,
+                Fate::Delayed(delay) => {
+                    tokio::time::sleep(delay).await;
+                    self.forward(request).await
+                }
                 Fate::Dropped => None,
                 Fate::Hung => std::future::pending().await,
                 Fate::Unanswered => self.forward(request).await.and(None),

@@ -167,6 +167,33 @@ fn objects_wait_for_earlier_revocations() {
 }
 
 #[test]
+fn slow_comparisons_leave_commands_their_turn() {
+    on_pair(async |here, _there| {
+        here.wire.misbehave(|line| match line.contains(ROUTE) {
+            true => Fate::Delayed(Duration::from_secs(4)),
+            false => Fate::Answered,
+        });
+        let writes = async {
+            for number in 0..1_000 {
+                here.send(&format!("PUT /bucket/{number}"), "body").await;
+                pass_seconds(2).await;
+            }
+        };
+        let commands = async {
+            for _ in 0..3 {
+                pass_seconds(12).await;
+                here.sync().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = Box::pin(commands) => {}
+            () = Box::pin(writes) => panic!("the commands do not end"),
+        }
+    });
+}
+
+#[test]
 fn a_late_offer_brings_no_key_back() {
     on_pair(async |here, there| {
         here.sync().await;
