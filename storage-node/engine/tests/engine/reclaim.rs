@@ -269,7 +269,13 @@ fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     ] {
         for seed in 0..32 {
             let disk = SimulatedDisk::new(seed);
-            let engine = create(&disk, options());
+            // Within twice the reserve, each segment goes before the next one is copied.
+            disk.set_capacity(Some(64 << 20));
+            let settings = EngineOptions {
+                reserve_bytes: (seed % 2) * (32 << 20),
+                ..options()
+            };
+            let engine = create(&disk, settings);
             write(&engine, row(&object("deleted"), 10, 12_000)).unwrap();
             remove_in_the_next_segment(&engine, "deleted");
             for _ in 0..times {
