@@ -5,7 +5,7 @@ use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::id::ClusterId;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 
 /// Blocks of the index file that hold something, but for redb's header.
 fn blocks_in_use(disk: &SimulatedDisk) -> Vec<u64> {
@@ -264,11 +264,12 @@ async fn who_reads_notices_no_checkpoint_that_fails() {
         engine.submit(row(key, 10, 0)).await.unwrap();
     }
     engine.checkpoint().await.unwrap();
-    let is_over = AtomicBool::new(false);
+    let writer = Arc::new(());
+    let writers = Arc::downgrade(&writer);
     std::thread::scope(|threads| {
         for _ in 0..2 {
             threads.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
+                while writers.strong_count() > 0 {
                     let is_there = |key| engine.row(key).unwrap().is_some();
                     assert!(keys.iter().all(is_there));
                 }
@@ -296,7 +297,8 @@ async fn who_reads_notices_no_checkpoint_that_fails() {
                 }
             });
         });
-        is_over.store(true, Ordering::Relaxed);
+        // A panic drops it too, so the readers always stop.
+        drop(writer);
     });
     let stats = engine.stats();
     assert_eq!((stats.index_doubt, stats.writes_closed), (None, None));
