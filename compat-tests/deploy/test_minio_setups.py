@@ -151,7 +151,7 @@ def test_only_the_image_changes(engine, tmp_path, name):
     put_and_get(engine, tmp_path, it.bucket, port=it.port, key=it.key)
     if it.is_for_browsers:
         preflight = "-X OPTIONS -H 'Origin: http://app.test' -H 'Access-Control-Request-Method: PUT'"
-        assert "allow-origin: http://app.test" in engine.run(f"curl -fsi {preflight} http://127.0.0.1:{it.port}/files/b")
+        assert "Access-Control-Allow-Origin: http://app.test" in engine.run(f"curl -fsi {preflight} http://127.0.0.1:{it.port}/files/b")
 
 
 @pytest.mark.parametrize("name", WITH_MC_INSIDE)
