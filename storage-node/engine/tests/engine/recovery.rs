@@ -221,6 +221,8 @@ fn a_row_removed_after_a_rebuild_stays_removed() {
     let rebuild = || Engine::rebuild_index(shared(&disk), options()).unwrap().0;
 
     let engine = create(&disk, options());
+    // The empty first segment would keep the removal alive, and with it the highest sequence number.
+    compact_all(&engine);
     for (name, len) in [("stay", 4000), ("gone", 100), ("junk", 8000)] {
         write(&engine, row(&object(name), 10, len)).unwrap();
     }
