@@ -28,7 +28,10 @@ impl Mirror<'_> {
                 .set_trouble(host, Some(Trouble::RefusesConnections));
         }
         self.act().await?;
-        let undeleted = self.erased.iter().map(|it| it.0.clone()).collect();
+        let undeleted: Vec<String> = match self.pair.sends_deletions.get() {
+            true => self.erased.iter().map(|it| it.0.clone()).collect(),
+            false => self.causes.kept.iter().map(|it| it.0.clone()).collect(),
+        };
         self.promote().await?;
         let (old, taken_over) = (user(self.follower()).await?, user(self.leader()).await?);
         self.act().await?;
