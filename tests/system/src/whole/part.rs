@@ -1,7 +1,6 @@
 //! How a workload with its checks joins a run. To add one, implement [`Part`] and name it in `Parts::of`.
 
 use super::cluster::Cluster;
-use super::fault::Fault;
 use super::feature::Feature;
 use super::objects::Model;
 use super::run::Report;
@@ -138,7 +137,7 @@ impl Parts {
         if settings.theme == Theme::Feed {
             parts.push(Box::<super::feed::FeedClients>::default());
         }
-        if settings.theme == Theme::Rewrites || settings.faults.contains(&Fault::Recoded) {
+        if settings.has_rewriters() {
             parts.push(Box::<super::rewrites::Rewriters>::default());
         }
         parts.push(Box::new(super::wrong_clocks::WrongClocks(register)));

@@ -180,6 +180,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether versions of all buckets are rewritten amid the faults, whatever the features.
+    pub(super) fn has_rewriters(&self) -> bool {
+        self.theme == Theme::Rewrites || self.faults.contains(&Fault::Recoded)
+    }
+
     /// As [`Settings::calm`], at an older feature level.
     #[must_use]
     pub fn calm_at(level: u8) -> Self {

@@ -21,7 +21,7 @@ pub(super) struct Causes {
     pub(super) unsent: BTreeSet<Question>,
     /// What the leader has written since it took over. The follower's rules must spare these while the leader has them.
     pub(super) of_this_term: BTreeSet<VersionName>,
-    /// Whether a refused switch has called for a rewrite.
+    /// Whether a rewrite has run at either site.
     pub(super) was_rewritten: bool,
     /// Whether the first site is below feature level 5.
     pub(super) is_at_old_level: bool,
@@ -162,9 +162,7 @@ impl Causes {
             .each_ref()
             .map(|it| (!it.is_empty(), it.contains("aws:kms")));
         let is_replica = views[usize::from(after > before)].replicas.contains(name);
-        let has_cause = self.was_rewritten
-            || self.features.contains(&Feature::Rewrites)
-            || (before != after && is_replica);
+        let has_cause = self.was_rewritten || (before != after && is_replica);
         if after > before {
             return has_cause.then_some(Exemption::ReplicaEncrypted);
         }

@@ -181,7 +181,8 @@ impl<'a> Mirror<'a> {
             let there = names(&self.follower().main().listing().await?);
             self.causes.kept.extend(there.difference(&here).cloned());
         }
-        if self.has(Feature::Rewrites) {
+        if self.has(Feature::Rewrites) || self.run.settings.has_rewriters() {
+            self.causes.was_rewritten = true;
             rewrite(self.leader(), MAIN, RewriteKind::Encrypt).await?;
         }
         if self.random.chance(500) {
