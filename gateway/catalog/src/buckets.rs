@@ -8,7 +8,8 @@ use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
 use super::state::Lookup;
 use futures_util::FutureExt as _;
-use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::{self, Level, LevelTooLow};
@@ -218,11 +219,7 @@ impl Catalog {
         &'a self,
         names: BucketNames<'a>,
     ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
-        names
-            .map(move |name| async move { self.bucket_fresh(&name?).await }.boxed())
-            .buffered(READS_AT_ONCE)
-            .filter_map(|found| std::future::ready(found.transpose()))
-            .boxed()
+        existing(names.map(move |name| async move { self.bucket_fresh(&name?).await }.boxed()))
     }
 
     /// Like [`Catalog::list_buckets`], but see [`Catalog::recorded_buckets`].
@@ -238,11 +235,7 @@ impl Catalog {
         &'a self,
         names: BucketNames<'a>,
     ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
-        names
-            .map(move |name| async move { self.recorded_bucket(&name?).await }.boxed())
-            .buffered(READS_AT_ONCE)
-            .filter_map(|found| std::future::ready(found.transpose()))
-            .boxed()
+        existing(names.map(move |name| async move { self.recorded_bucket(&name?).await }.boxed()))
     }
 
     /// One of [`Catalog::recorded_buckets`].
@@ -316,6 +309,16 @@ impl Catalog {
             extensions: Default::default(),
         }
     }
+}
+
+/// The buckets that these lookups find, in order. A few lookups run at once.
+fn existing<'a>(
+    lookups: impl Stream<Item = BoxFuture<'a, Lookup>> + Send + 'a,
+) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
+    lookups
+        .buffered(READS_AT_ONCE)
+        .filter_map(|found| std::future::ready(found.transpose()))
+        .boxed()
 }
 
 pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, CatalogError> {
