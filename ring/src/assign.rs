@@ -4,9 +4,9 @@
 //! this module knows only the layout it is given:
 //! - [`first_layout`]: the layout of a new cluster;
 //! - [`desired_rows`]: the rows that the tables ask for, with as little movement from the current ones as possible;
-//! - [`advance`]: the next step towards them, which makes some rows `Joint`, repairs first;
+//! - [`advance()`]: the next step towards them, which makes some rows `Joint`, repairs first;
 //! - [`advance_around`] and [`give_way`]: the same among [`Obstacles`], such as full disks;
-//! - [`settle`] and [`abort`]: the two ways out of `Joint`;
+//! - [`settle()`] and [`abort`]: the two ways out of `Joint`;
 //! - [`remove_node`] and [`remove_disk`]: remove empty nodes and disks from the tables.
 //!
 //! Each disk gets a share of the partitions, in proportion to its weight as far as the failure domains allow.

@@ -1,6 +1,6 @@
 //! A change of the layout's tables, as an operator or a conductor asks for it.
 //!
-//! A change states the goal; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes the next, or
+//! A change states the goal; [`crate::assign::advance()`] then moves the rows. It is applied to one version and makes the next, or
 //! is refused with a sentence that says what to do. It is sent as postcard: append variants, never reorder or remove them.
 
 use crate::assign;

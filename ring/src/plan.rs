@@ -1,6 +1,6 @@
 //! Previews a change of the layout: replicas to create, bytes, balance, failure domains.
 //!
-//! The change is not estimated but simulated, step by step as [`crate::assign::advance`] would, until nothing is left to do.
+//! The change is not estimated but simulated, step by step as [`crate::assign::advance()`] would, until nothing is left to do.
 //! Proportions are in hundredths of a percent: there is no floating point here.
 
 use crate::assign::{Limits, Obstacles, advance, advance_around, settle, shares};

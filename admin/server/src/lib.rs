@@ -1,6 +1,6 @@
 //! The admin API and the web console's files.
 //!
-//! Guarantees: every route states who may call it ([`routes`]); an error is a code and a sentence; an access key's secret appears
+//! Guarantees: every route states who may call it (`routes`); an error is a code and a sentence; an access key's secret appears
 //! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
 //! alongside these routes.
 

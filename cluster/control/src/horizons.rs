@@ -3,7 +3,7 @@
 //! A disk's promise horizon is durable and never decreases. A disk that claims to be the newest copy of itself with a lower
 //! horizon than was seen is an old copy, even if it was copied while running and so knows the last start
 //! (docs/internals/design/disks.md). Every conductor sees each disk's horizon about once a second and stores it every
-//! [`KEEP_EVERY`]; what happens in between is the residual risk described in `docs/reference/s3.md`.
+//! `KEEP_EVERY`; what happens in between is the residual risk described in `docs/reference/s3.md`.
 
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};

@@ -5,7 +5,7 @@
 //! majority before it becomes visible. So a start finds the last visible layout or its successor, and a layout that a crash left
 //! on one disk never displaces a later one. Of an even number of folders, half are a majority if they include the first.
 //!
-//! Each folder has its own thread, so a hung disk delays one write by [`STRAGGLERS_FOR`] and no others.
+//! Each folder has its own thread, so a hung disk delays one write by `STRAGGLERS_FOR` and no others.
 
 mod copy;
 

@@ -1,4 +1,4 @@
-//! The role of an access key. What it allows is decided in [`ringfort_access::authorization`].
+//! The role of an access key. What it allows is decided in `ringfort_access::authorization`.
 
 use serde::{Deserialize, Serialize};
 

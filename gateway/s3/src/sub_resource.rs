@@ -38,7 +38,7 @@ pub(super) const SERVED: &[&str] = &[
     "publicAccessBlock",
 ];
 
-/// Sub-resources of S3 that Ringfort does not serve, except to report or restate their fixed value ([`Configuration`]).
+/// Sub-resources of S3 that Ringfort does not serve, except to report or restate their fixed value (`Configuration`).
 pub(super) const NOT_SERVED: &[&str] = &[
     "abac",
     "accelerate",

@@ -108,7 +108,7 @@ pub(crate) struct BackupWriter {
 }
 
 impl BackupWriter {
-    /// Begins a file. It is not there before [`Writer::finish`].
+    /// Begins a file. It is not there before [`Self::finish`].
     pub(crate) fn begin(path: &Path, key: Option<SecretKey>) -> Result<Self, Failure> {
         require_free(path)?;
         // Any fixed name may be an operator's file, or that of another backup in progress.

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// The feature level at which every process can compare a listing.
 const COMPARE_LEVEL: Level = Level(1);
-/// How many [lone rows](Merged::lone_rows) of a sparse page are read one by one. If there are more, asking for all rows is cheaper.
+/// How many lone rows of a sparse page are read one by one. If there are more, asking for all rows is cheaper.
 const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {

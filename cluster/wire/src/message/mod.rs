@@ -1,7 +1,7 @@
 //! The requests that one process may make of another, and the answers.
 //!
 //! A message is a kind (a number that is never reused), a postcard body and a payload of plain bytes (an inline
-//! body, a chunk), which is never copied into the body. Every kind has one line in [`requests!`].
+//! body, a chunk), which is never copied into the body. Every kind has one line in `requests!`.
 
 mod backlog;
 mod backup_pin;

@@ -1,5 +1,5 @@
 //! Who may do what. Every request is decided here, and so is each object that it names: a copy's source, an entry of
-//! DeleteObjects. Pure: [`crate::ops`] collects what a decision needs.
+//! DeleteObjects. Pure: `ringfort_gateway::ops` collects what a decision needs.
 //!
 //! A request needs permissions ([`needed`]). [`decide`] grants or denies each one, based on the rights of the access key or its
 //! user ([`identity`]) and on what the bucket's owner allows others.

@@ -2,7 +2,7 @@
 //! (<https://openid.net/specs/openid-connect-core-1_0.html#IDTokenValidation>).
 //!
 //! Only providers that the operator has configured are ever asked, and a token says no more than which of them to take. Their keys
-//! are kept ([`keys`]) and fetched within bounds ([`fetch`]); what a token says is judged in [`jwt`].
+//! are kept (`keys`) and fetched within bounds (`fetch`); what a token says is judged in `jwt`.
 
 mod code_flow;
 mod fetch;

@@ -1,7 +1,7 @@
 //! AWS's query APIs, IAM and STS, on the S3 listener: the form `Action=…&Version=…` in the body or the URL of a request to `/`,
 //! signed for the service that is meant (<https://docs.aws.amazon.com/IAM/latest/UserGuide/programming.html>).
 //!
-//! This module has the form, the replies and the errors that both share. [`crate::server`] reads the form, checks its
+//! This module has the form, the replies and the errors that both share. `ringfort_gateway::server` reads the form, checks its
 //! signature and picks the service. What an action does, and who may ask for it, is up to its service.
 
 mod error;

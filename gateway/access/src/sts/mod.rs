@@ -1,9 +1,9 @@
 //! STS: temporary credentials (<https://docs.aws.amazon.com/STS/latest/APIReference/>).
 //!
 //! A session token carries everything that a gateway needs to know about a session, signed with a cluster key: nothing is stored,
-//! and every gateway accepts it at once ([`token`]). What can change (the role or the access key behind it) is looked up and
-//! cached like access keys ([`requester`]). A role's trust policy says who may assume it ([`assume`]), including people and
-//! programs that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
+//! and every gateway accepts it at once (`token`). What can change (the role or the access key behind it) is looked up and
+//! cached like access keys (`requester`). A role's trust policy says who may assume it (`assume`), including people and
+//! programs that an OpenID Connect provider knows (`web_identity`, [`crate::oidc`]).
 
 mod assume;
 mod requester;

@@ -16,7 +16,7 @@ pub const ROOT_ACCOUNT: &str = "root";
 pub struct AccessKey {
     /// Its public half.
     pub id: String,
-    /// Its secret half. Only [`Catalog::access_key`] and a creation unseal it; elsewhere it may be empty.
+    /// Its secret half. Only [`crate::Catalog::access_key`] and a creation unseal it; elsewhere it may be empty.
     pub secret: String,
     /// A display name.
     pub name: String,

@@ -1,10 +1,10 @@
 //! AWS Signature Version 4, as S3 reads it: who signed this request, and for which body.
 //!
-//! Two steps, with the look-up of the secret between them: [`parse`] reads what the client claims, [`Verifier::verify`] verifies
+//! Two steps, with the look-up of the secret between them: [`parse()`] reads what the client claims, [`Verifier::verify`] verifies
 //! it. A [`VerifiedRequest`] is created nowhere else, so a handler that has one needs no further check. Pure: the caller passes in the
-//! time. Rules from <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html>. [`version_2`]
+//! time. Rules from <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html>. `version_2`
 //! implements the previous version, which must be enabled explicitly. Signature Version 4A is refused. Permissions and the
-//! contents of a [`session_token`] are checked elsewhere.
+//! contents of a [`session_token()`] are checked elsewhere.
 
 mod canonical;
 mod chunk_signer;

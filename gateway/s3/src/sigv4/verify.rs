@@ -219,7 +219,7 @@ impl Verifier {
         })
     }
 
-    /// Verifies what [`super::parse`] read from the same request, with the secret of the access key id it named.
+    /// Verifies what [`super::parse()`] read from the same request, with the secret of the access key id it named.
     ///
     /// # Errors
     /// S3's error for a claim that is false, expired, or for another region, and for unsigned headers.

@@ -1,6 +1,6 @@
 //! The index: where everything was at the last checkpoint, behind a trait. [`table`] holds later changes in memory.
 //!
-//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`], which leads to a rebuild of the
+//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`](IndexError::Doubt), which leads to a rebuild of the
 //! index from the segments alone.
 
 mod aligned;

@@ -1,4 +1,4 @@
-//! The register's state machines under one seed: a discrete-event simulator, of one row ([`run`]) and of a whole cluster
+//! The register's state machines under one seed: a discrete-event simulator, of one row ([`run()`]) and of a whole cluster
 //! that moves and heals ([`run_cluster`], `cluster/`).
 //!
 //! It drives `ring`'s proposer, reader, acceptor, horizon and operation memory as a gateway and a storage node
