@@ -22,7 +22,7 @@ from .chores import Chores
 from .deployment import PLAIN, Deployment, running_deployment
 from .doctor import Doctor
 from .extraction import check_extraction
-from .faults import FAULTS, suffer
+from .faults import FAULTS, suffer, wait_for_health
 from .journal import Journal
 from .samples import Samples
 from .witness import witness
@@ -79,7 +79,7 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     # Both halves have the same victims. A process keeps some memory from its first fault of a kind, which would look like growth.
     names = draws.sample(options.faults, len(options.faults))
     faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])
-    workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal)
+    workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal, options.reports / "doctor.jsonl")
     samples, chores = Samples(deployment, workload, journal), Chores(deployment, workload, journal)
     journal.say("writing every key, and filling the disks")
     workload.write_every_key()
@@ -88,7 +88,8 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
         deployment.s3().delete_object(Bucket=PLAIN, Key=workload.ballast[0].name)
     journal.say("clients start")
     journal.began, cpu_began = time.monotonic(), cpu_seconds(deployment)
-    with in_background(workload, doctor, samples, options), journal.checking("a round"):
+    with in_background(workload, doctor, samples, options):
+        has_healed = True
         for turn in itertools.count():
             # Even late rounds leave a pause, for samples and for reports that no fault excuses.
             due = max((turn + 0.3) * interval, journal.now() + interval / 4)
@@ -96,17 +97,24 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
             if journal.now() >= duration:
                 break
             if (progress := journal.now() / (duration * FILLING_SHARE)) <= 1:
-                workload.fill_disks(FILLED_AT_FIRST + (FILLED_AT_LAST - FILLED_AT_FIRST) * min(1, 1.5 * progress))
-            with chores.running():
+                with journal.checking("filling the disks"):
+                    workload.fill_disks(FILLED_AT_FIRST + (FILLED_AT_LAST - FILLED_AT_FIRST) * min(1, 1.5 * progress))
+            with chores.running(), journal.checking("a round"):
+                # A fault on top of another may lose data without breaking a promise.
+                if not has_healed:
+                    wait_for_health(deployment, doctor)
+                has_healed = False
                 suffer(*next(faults), deployment, doctor, journal, draws, interval / 6)
+                has_healed = True
     cores, own = ((now - then) / journal.now() for now, then in zip(cpu_seconds(deployment), cpu_began, strict=True))
     rate = journal.counts["operations"] / journal.now()
     journal.say(f"clients stop: {rate:.1f} operations a second took {cores:.2f} cores, of which the test itself took {own:.2f}")
     if disk := deployment.spinning_disk:
         journal.say(disk.describe_load())
     audit(deployment, workload, journal)
-    samples.note_work()
-    samples.judge(duration)
+    with journal.checking("levels"):
+        samples.note_work()
+        samples.judge(duration)
     check_extraction(deployment, workload, journal)
 
 

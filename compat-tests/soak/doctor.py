@@ -1,8 +1,10 @@
 """Runs `ringfort doctor`, and fails on each problem that no fault explains."""
 
 import itertools
+import json
 import threading
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import Any
 
 from harness.cluster import Cluster
@@ -34,8 +36,9 @@ def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbanc
 
 
 class Doctor:
-    def __init__(self, cluster: Cluster, journal: Journal) -> None:
-        self.cluster, self.journal = cluster, journal
+    def __init__(self, cluster: Cluster, journal: Journal, log: Path) -> None:
+        self.cluster, self.journal, self.log = cluster, journal, log
+        log.write_text("")
         names = (process.name for process in cluster.processes)
         self.addresses: dict[str, str] = dict(zip(names, (*cluster.node_admin, *cluster.gateway_admin), strict=True))
         self.shown_notes: set[str] = set()
@@ -47,6 +50,8 @@ class Doctor:
         disturbances = self.journal.disturbances_since(began)
         self.journal.count("reports during faults" if disturbances else "reports between faults")
         during = " and ".join(it.name for it in disturbances) or "no fault"
+        with self.log.open("a") as lines:
+            lines.write(json.dumps({"at_s": round(began), "asked": process, "during": during, "findings": findings}) + "\n")
         for finding in false_reports(findings, disturbances):
             self.journal.fail(f"false report {finding['code']} during {during}", f"{process} says: {finding['what']}")
         for finding in findings:

@@ -163,6 +163,13 @@ FAULTS = {
 }
 
 
+def wait_for_health(deployment: Deployment, doctor: Doctor) -> None:
+    try:
+        wait_until(lambda: deployment.is_replicated() and doctor.is_quiet(), "a healthy cluster", HEALING_SECONDS, 1)
+    except AssertionError as error:
+        raise AssertionError(f"{error}: {[it['what'] for it in doctor.ask(WITNESSES[0])]}") from error
+
+
 def suffer(name: str, victim: str, deployment: Deployment, doctor: Doctor, journal: Journal, draws: random.Random, seconds: float) -> None:
     """Keeps the fault for so long, and until `doctor` has reported it. Returns once every process calls the cluster healthy."""
     fault = FAULTS[name]
@@ -187,6 +194,6 @@ def suffer(name: str, victim: str, deployment: Deployment, doctor: Doctor, journ
             time.sleep(max(0, began + max(seconds, fault.seconds_min) - journal.now()))
         ended = journal.now()
         wait_until(is_cured, f"the end of the alarm about {name}", REPORT_SECONDS, 2)
-        wait_until(lambda: deployment.is_replicated() and doctor.is_quiet(), f"a healthy cluster after {name}", HEALING_SECONDS, 1)
+        wait_for_health(deployment, doctor)
     journal.count("faults")
     journal.say(f"{name} {victim}: {told}ended after {ended - began:.0f} s, healthy {journal.now() - ended:.0f} s later")
