@@ -197,9 +197,14 @@ impl Collected {
             body: body.clone(),
             answer: Vec::new(),
         };
+        // Tests keep an operation for its identity, however long they take.
+        let operation = OperationContext {
+            deadline: self.coordinator().operation(None).deadline,
+            ..operation.clone()
+        };
         let done = self
             .coordinator()
-            .propose(bucket, row, operation, decide)
+            .propose(bucket, row, &operation, decide)
             .await?;
         assert!(matches!(
             done,
