@@ -215,7 +215,10 @@ def without_mutation(program: str, test: str) -> tuple[str | None, float]:
     """What is wrong with the test itself, and its seconds. Many mutations name the same test."""
     began = time.monotonic()
     code, said = run(None, [program, test, "--exact"], 10 * HANGS_AFTER_SECONDS)
-    fault = "fails without it too" if code != 0 else None if " 1 passed;" in said else "does not exist, or is ignored"
+    if code != 0:
+        fault = f"fails without it too:\n{said[-2000:]}"
+    else:
+        fault = None if " 1 passed;" in said else "does not exist, or is ignored"
     return fault, time.monotonic() - began
 
 
