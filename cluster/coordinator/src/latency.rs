@@ -139,11 +139,49 @@ impl Coordinator {
 
     /// What this process has measured in the last 30 to 60 seconds. Of many disks elsewhere, only the slowest and a sample.
     pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
-        let mut all = Vec::from_iter(self.inner.latencies.recent.lock()[0].values().cloned());
+        let mut all = current_sums(&self.inner.latencies.recent.lock());
         all.sort_by_key(|it| it.total_us / it.calls.max(1));
         let (step, ranked) = (all.len() / 200 + 1, all.into_iter().rev().enumerate());
         let kept =
             ranked.filter(|(rank, it)| it.is_at_node || *rank < 20 || rank.is_multiple_of(step));
         kept.map(|it| it.1).collect()
+    }
+}
+
+/// Processes start their sums over at different times. A caller forgets a slow spell before the node does, or the link would be blamed.
+fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
+    let is_slow = |it: &DiskLatency| it.slow_calls >= (it.calls / 2).max(1);
+    let sums = longer
+        .iter()
+        .map(|(series, sum)| match shorter.get(series) {
+            Some(new) if !sum.is_at_node && is_slow(sum) && new.calls >= 3 && !is_slow(new) => new,
+            _ => sum,
+        });
+    sums.cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_caller_forgets_a_slow_spell_that_has_ended() {
+        for (is_at_node, lately, reported_calls) in [
+            (false, (10, 1), 10),
+            (false, (10, 9), 100),
+            (false, (2, 0), 100),
+            (true, (10, 1), 100),
+        ] {
+            let sums = [(100, 80), lately].map(|(calls, slow_calls)| {
+                let sum = DiskLatency {
+                    is_at_node,
+                    calls,
+                    slow_calls,
+                    ..DiskLatency::default()
+                };
+                BTreeMap::from([((1, Kind::Write, is_at_node), sum)])
+            });
+            assert_eq!(current_sums(&sums)[0].calls, reported_calls);
+        }
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut add = |code: FindingCode, about: &str, what| {
         findings.push(note(code, about, what, code.definition().remedy));
     };
-    let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+    let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, (bool, Vec<_>)>::new());
     for ((_, kind), mut equals) in series {
         equals.sort_by_key(|it| mean_ms(it.1));
         let usual = mean_ms(equals[(equals.len() - 1) / 3].1).max(1);
@@ -43,17 +43,20 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 let what = format!("{} is slow: {figures}.", disks::name(node, disk));
                 add(DiskLagging, &id, what);
             } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
-                let seen = links.entry(&node.name).or_default();
+                let (is_disk_timed, seen) = links.entry(&node.name).or_default();
+                *is_disk_timed |= at_node.contains_key(&(it.disk, kind));
                 seen.push(format!("From {caller}, {figures}."));
             }
         }
     }
-    for (name, seen) in links {
+    for (name, (is_disk_timed, seen)) in links {
         let seen = seen[..seen.len().min(3)].join(" ");
-        // A full link can keep the node's own figures from arriving.
-        let what = match status.processes.iter().any(|it| it.name == *name) {
+        // A full link can keep the node's own figures from arriving, and a restart loses them.
+        let what = match is_disk_timed {
             true => format!("The network to node {name} is slow, not its disks. {seen}"),
-            false => format!("The network to node {name} is slow, or that node hangs. {seen}"),
+            false => {
+                format!("The network to node {name} is slow, or that node or its disk is. {seen}")
+            }
         };
         add(LinkLagging, name, what);
     }

@@ -319,6 +319,33 @@ fn every_finding_comes_from_its_evidence() {
 }
 
 #[test]
+fn only_a_nodes_own_figures_clear_its_disk() {
+    let clears = |it: &ClusterStatus| {
+        find(&report(it), LinkLagging)
+            .what
+            .contains("not its disks")
+    };
+    let mut status = with(&[LinkLagging], "");
+    let nodes = status.nodes.iter();
+    status
+        .processes
+        .extend(nodes.map(|it| ringfort_wire::message::ProcessState {
+            name: it.name.clone(),
+            ..Default::default()
+        }));
+    assert!(!clears(&status));
+    process(&mut status).report.latencies.push(DiskLatency {
+        disk: DiskId::from_u128(1),
+        kind: "write".into(),
+        is_at_node: true,
+        calls: 9,
+        slow_calls: 0,
+        total_us: 9_000,
+    });
+    assert!(clears(&status));
+}
+
+#[test]
 fn the_table_lists_every_cause_that_evidence_names() {
     for (at, &one) in FindingCode::ALL.iter().enumerate() {
         for &other in &FindingCode::ALL[at..] {
