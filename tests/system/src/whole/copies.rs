@@ -104,16 +104,17 @@ impl Part for Copies {
     /// The closing has seen every chunk go. So a disk that counts more than its index names still keeps room for a link.
     fn check_emptied<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
-            let is_damaged = report.faults.keys().any(|fault| fault.destroys());
             let mut segments = Vec::new();
             for machine in &run.cluster.machines {
                 let machine = machine.lock();
                 let engines = machine.running.iter().flat_map(|it| it.node.engines());
-                segments.extend(engines.flat_map(|it| miscounted_segments(&it)));
+                let is_excused = || {
+                    machine.may_have_lost_bytes && Exemption::DamagedSegmentsMiscounted.excuses()
+                };
+                let miscounted = engines.flat_map(|it| miscounted_segments(&it));
+                segments.extend(miscounted.filter(|_| !is_excused()));
             }
-            let is_right =
-                segments.is_empty() || is_damaged && Exemption::DamagedSegmentsMiscounted.excuses();
-            let counted = is_right.then_some(());
+            let counted = segments.is_empty().then_some(());
             let counted = counted.ok_or_else(|| format!("segments {segments:?} are miscounted"));
             report.check(Promise::SpaceReturns, counted);
             Ok(())

@@ -91,7 +91,7 @@ exemptions! {
     RewriteAtOldLevel: SwitchInvisible, Design, "below level 5, a switch does not compare the encryption of copies";
     RoundRepeated: SwitchWorks, Design, "a command may fail amid faults, if it works at rest";
     DatesAfterJump: SiteOrder, Design, "after a clock has jumped, dates do not order two sites' writes";
-    PromotionAfterJump: SwitchComplete, Design, "after a clock has jumped, a promotion may name a wrong time";
+    PromotionAfterJump: SwitchComplete, Design, "a promotion's time follows the old leader's clocks, and those of a majority have jumped";
     WriteDatedAhead: ForeignStays, Design, "a write that a wrong clock has dated ahead passes for the later one";
 }
 

@@ -354,7 +354,11 @@ impl<'a> Faults<'a> {
 
     fn set_clock(&self, clock: usize, error_ms: i64) {
         match self.cluster.machines.get(clock) {
-            Some(machine) => machine.lock().clock.set_error_ms(error_ms),
+            Some(machine) => {
+                let mut machine = machine.lock();
+                machine.has_clock_jumped |= error_ms.abs() > 500;
+                machine.clock.set_error_ms(error_ms);
+            }
             None => {
                 let gateways = &self.cluster.gateways.0;
                 match gateways.get(clock - self.cluster.machines.len()) {

@@ -111,6 +111,10 @@ pub struct Machine {
     pub disk: MachineDisk,
     /// Its clock.
     pub clock: SimulatedClock,
+    /// Whether a fault has ever set its clock wrong by more than half a second.
+    pub has_clock_jumped: bool,
+    /// Whether a fault has ever made its disk rot, or fail a sync.
+    pub may_have_lost_bytes: bool,
     /// The process, while there is one.
     pub running: Option<Running>,
     /// Where it listens.
@@ -214,6 +218,8 @@ impl Machine {
             running: None,
             address: address(NodeId::from_u128(u128::from(number))),
             peers: Vec::new(),
+            has_clock_jumped: false,
+            may_have_lost_bytes: false,
             has_index_dir: false,
             moved_from: None,
             refusal: Arc::default(),

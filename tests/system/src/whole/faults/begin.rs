@@ -26,6 +26,7 @@ impl Faults<'_> {
         let mut machine = self.random.index(self.cluster.machines.len());
         if fault.destroys() {
             machine = self.damage.victim(self.cluster, machine).await;
+            self.cluster.machines[machine].lock().may_have_lost_bytes |= fault != Fault::EmptyDisk;
         }
         let short_ms = self.random.between(20, 1_500);
         let long_ms = self.random.between(200, 9_000);

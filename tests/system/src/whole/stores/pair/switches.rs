@@ -5,9 +5,11 @@ use super::history::Ack;
 use super::refusals::follow_remedy;
 use super::{BUCKET, Pair};
 use crate::whole::exemption::Exemption;
+use crate::whole::fault::Fault;
 use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::stores::commands::repeat;
+use crate::whole::theme::Theme;
 use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleKind, GetBucketRoles, PostPromotion, PostUnsentKept,
 };
@@ -15,6 +17,15 @@ use std::collections::BTreeSet;
 
 /// How far the clocks of one site's machines may be from its clients', in milliseconds.
 const CLOCK_MARGIN_MS: u64 = 1_000;
+
+/// Whether enough of the first site's nodes have had wrong clocks to be the majority of a partition.
+fn may_majority_have_jumped(run: Run<'_>) -> bool {
+    let machines = &run.cluster.machines;
+    let jumped = machines.iter().filter(|it| it.lock().has_clock_jumped);
+    let may_have_one_replica = machines.len() < 3 || run.settings.faults.contains(&Fault::Resized);
+    let majority = if may_have_one_replica { 1 } else { 2 };
+    run.settings.theme == Theme::WrongDate || jumped.count() >= majority
+}
 
 /// A command that changes roles, with the side that is to lose the lead.
 #[derive(Clone, Copy)]
@@ -84,7 +95,7 @@ impl Pair {
             let is_promised = |_: &str, ack: &Ack| ack.at_ms + CLOCK_MARGIN_MS < promised_ms;
             let mut lacking = self.lacking(old, new, is_promised).await?;
             if lacking.is_err()
-                && !self.has_steady_clocks
+                && may_majority_have_jumped(run)
                 && Exemption::PromotionAfterJump.excuses()
             {
                 lacking = Ok(());
