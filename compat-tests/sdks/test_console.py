@@ -108,7 +108,6 @@ def test_scenario_with_bulk_changes():
         run_scenario("bulk", cluster)
 
 
-@pytest.mark.timeout(2700)
 def test_scenario_with_a_large_folder():
     with three_nodes() as cluster:
         fill_folders(cluster)
