@@ -148,7 +148,7 @@ impl ReplicationState {
             )
         } else if let Some(what) = self.what_is_open() {
             format!(
-                "Every partition has its {replicas} replicas{or_class}, but these are not complete yet: {what}."
+                "Some data is not fully replicated yet: {what}."
             )
         } else {
             self.is_whole = true;
@@ -262,7 +262,7 @@ mod tests {
             },
             (
                 false,
-                "Every partition has its 3 replicas, but these are not complete yet: 4 chunks are being fetched; \
+                "Some data is not fully replicated yet: 4 chunks are being fetched; \
                  differences that n2 found are being repaired.",
             ),
         );
