@@ -13,6 +13,7 @@ from soak.extraction import differences, unexplained_gaps
 from soak.journal import Disturbance
 from soak.level import trend
 from soak.model import DOUBT_SECONDS, MARKER, Key, Version, Violation
+from soak.notes import is_explained
 
 HOUR = 3600
 OLD, NEW = Version("old", id="1"), Version("new")
@@ -106,6 +107,27 @@ def test_a_closed_disk_needs_the_right_node_and_reason() -> None:
     ]
     assert false_reports(disks, [Disturbance("kill-node", ["disk-closed"], "n2", 0)]) == disks[1:]
     assert false_reports(disks, [Disturbance("wipe-disk", ["disk-gone", "disk-closed"], "n2", 0)]) == disks[2:]
+
+
+@pytest.mark.parametrize(
+    ("code", "about", "what", "at", "is_true"),
+    [
+        ("disk-lagging", "1", "Disk 1 of node n3 is slow", 500, True),
+        ("disk-lagging", "1", "Disk 1 of node n1 is slow", 20, False),
+        ("link-lagging", "n2", "The network to node n2 is slow, or that node or its disk is.", 20, True),
+        ("link-lagging", "n2", "The network to node n2 is slow, not its disks.", 20, False),
+        ("link-lagging", "n3", "The network to node n3 is slow, or that node or its disk is.", 20, False),
+        ("node-returning", "n2", "", 20, True),
+        ("node-returning", "n2", "", 500, False),
+        ("process-crashing", "n2", "", 500, True),
+        ("process-crashing", "n1", "", 20, False),
+        ("code-retired", "STANDARD_IA", "", 20, False),
+        ("damage-suspected", "", "", 5, False),
+    ],
+)
+def test_a_note_must_blame_what_was_hit(code: str, about: str, what: str, at: int, is_true: bool) -> None:
+    kill = Disturbance("kill-node", ["node-silent", "process-crashing"], "n2", 0, 10)
+    assert is_explained({"code": code, "about": about, "what": what}, [kill], at, has_spinning_disk=True) == is_true
 
 
 @pytest.fixture

@@ -79,7 +79,7 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     # Both halves have the same victims. A process keeps some memory from its first fault of a kind, which would look like growth.
     names = draws.sample(options.faults, len(options.faults))
     faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])
-    workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal, options.reports / "doctor.jsonl")
+    workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment, journal)
     samples, chores = Samples(deployment, workload, journal), Chores(deployment, workload, journal)
     journal.say("writing every key, and filling the disks")
     workload.write_every_key()

@@ -1,16 +1,14 @@
-"""Runs `ringfort doctor`, and fails on each problem that no fault explains."""
+"""Runs `ringfort doctor`, and fails on each problem or note that the run does not explain."""
 
 import itertools
 import json
 import threading
 from collections.abc import Iterable, Sequence
-from pathlib import Path
 from typing import Any
 
-from harness.cluster import Cluster
-
-from .deployment import WITNESSES
+from .deployment import WITNESSES, Deployment
 from .journal import EACH, Disturbance, Journal
+from .notes import is_explained
 
 Finding = dict[str, Any]
 
@@ -36,9 +34,10 @@ def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbanc
 
 
 class Doctor:
-    def __init__(self, cluster: Cluster, journal: Journal, log: Path) -> None:
-        self.cluster, self.journal, self.log = cluster, journal, log
-        log.write_text("")
+    def __init__(self, deployment: Deployment, journal: Journal) -> None:
+        cluster, self.has_spinning_disk = deployment.cluster, deployment.has_spinning_disk
+        self.cluster, self.journal, self.log = cluster, journal, deployment.reports / "doctor.jsonl"
+        self.log.write_text("")
         names = (process.name for process in cluster.processes)
         self.addresses: dict[str, str] = dict(zip(names, (*cluster.node_admin, *cluster.gateway_admin), strict=True))
         self.shown_notes: set[str] = set()
@@ -54,8 +53,10 @@ class Doctor:
             lines.write(json.dumps({"at_s": round(began), "asked": process, "during": during, "findings": findings}) + "\n")
         for finding in false_reports(findings, disturbances):
             self.journal.fail(f"false report {finding['code']} during {during}", f"{process} says: {finding['what']}")
-        for finding in findings:
-            if not (disturbances or finding["is_problem"] or finding["code"] in self.shown_notes):
+        for finding in (it for it in findings if not it["is_problem"]):
+            if not is_explained(finding, self.journal.disturbances, began, self.has_spinning_disk):
+                self.journal.fail(f"false note {finding['code']} during {during}", f"{process} says: {finding['what']}")
+            elif not (disturbances or finding["code"] in self.shown_notes):
                 self.shown_notes.add(finding["code"])
                 self.journal.say(f"a note between faults, {finding['code']}: {finding['what']}")
         return findings

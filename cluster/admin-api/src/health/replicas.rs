@@ -147,9 +147,7 @@ impl ReplicationState {
                 self.uncompared.join(", ")
             )
         } else if let Some(what) = self.what_is_open() {
-            format!(
-                "Some data is not fully replicated yet: {what}."
-            )
+            format!("Some data is not fully replicated yet: {what}.")
         } else {
             self.is_whole = true;
             let count = match replicas {
