@@ -41,7 +41,12 @@ impl Recoverer {
         silent.retain(|node| !survey.contains_key(node));
         let standings = self.standings(&survey).await;
         let begun = begun_recoveries(&base, &survey, &standings);
-        let has_control = loss.leaves_control(&base, &deciders(&standings));
+        let mut deciders = deciders(&standings);
+        // Beside a restored node, those that have not started yet may be restored too.
+        if wanted.is_restore && standings.values().any(|it| it.is_lost) {
+            deciders.aside.extend(silent.iter().copied());
+        }
+        let has_control = loss.leaves_control(&base, &deciders);
         // A node that has accepted a recovery no longer takes part in the control register.
         let is_by_control = has_control && begun.is_empty();
         let mut obstacles = answering_though_given_up(&base, wanted, &survey);

@@ -376,6 +376,20 @@ fn a_restore_needs_every_disk_and_consent() {
 }
 
 #[test]
+fn the_first_restored_node_waits_for_the_others() {
+    on_cluster(7, async |cluster| {
+        fill(&cluster).await;
+        start_from(&cluster, &snapshots(&cluster, 0..3), false)
+            .await
+            .unwrap();
+        cluster.machines[1].lock().crash(true);
+        cluster.machines[2].lock().crash(true);
+        let why = recover(&cluster, options()).await.unwrap_err();
+        assert!(why.contains("does not answer"), "{why}");
+    });
+}
+
+#[test]
 fn the_merge_waits_for_a_silent_disk_until_it_is_given_up() {
     on_cluster(7, async |cluster| {
         fill(&cluster).await;
