@@ -150,11 +150,10 @@ impl Coordinator {
 
 /// Processes start their sums over at different times. A caller forgets a slow spell before the node does, or the link would be blamed.
 fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
-    let is_slow = |it: &DiskLatency| it.slow_calls >= (it.calls / 2).max(1);
     let sums = longer
         .iter()
         .map(|(series, sum)| match shorter.get(series) {
-            Some(new) if !sum.is_at_node && is_slow(sum) && new.calls >= 3 && !is_slow(new) => new,
+            Some(new) if !sum.is_at_node && sum.is_slow(1) && new.calls >= 3 && !new.is_slow(1) => new,
             _ => sum,
         });
     sums.cloned().collect()

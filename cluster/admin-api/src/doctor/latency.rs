@@ -29,7 +29,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         let usual = mean_ms(equals[(equals.len() - 1) / 3].1).max(1);
         for (caller, it) in equals {
             // One hiccup must not be enough.
-            if it.slow_calls < 3.max(it.calls / 2) || mean_ms(it) < 5 * usual {
+            if !it.is_slow(3) || mean_ms(it) < 5 * usual {
                 continue;
             }
             let (id, mean) = (it.disk.to_string(), mean_ms(it));
