@@ -5,7 +5,7 @@
 //! unreachable member costs one line in the log when it begins and one when it ends. Left out: telling others of a new
 //! layout (see `push`).
 
-use crate::layout_store::LayoutStore;
+use crate::layout_store::{LayoutError, LayoutStore};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use ringfort_jobs::{JobRunner, report};
@@ -216,7 +216,8 @@ pub(crate) async fn take(store: &Arc<LayoutStore>, address: &str, layout: Option
     let taker = Arc::clone(store);
     match spawn_blocking(move || taker.adopt(layout)).await {
         Ok(Ok(true)) => tracing::info!(version, %address, "received a new layout"),
-        Ok(Ok(false)) => {}
+        // A newer layout may have arrived while this one was on its way.
+        Ok(Ok(false) | Err(LayoutError::Older { .. })) => {}
         Ok(Err(error)) => tracing::error!(%error, %address, "refused a layout"),
         Err(error) => tracing::error!(%error, "cannot store the layout"),
     }
