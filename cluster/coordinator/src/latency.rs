@@ -153,7 +153,9 @@ fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<D
     let sums = longer
         .iter()
         .map(|(series, sum)| match shorter.get(series) {
-            Some(new) if !sum.is_at_node && sum.is_slow(1) && new.calls >= 3 && !new.is_slow(1) => new,
+            Some(new) if !sum.is_at_node && sum.is_slow(1) && new.calls >= 3 && !new.is_slow(1) => {
+                new
+            }
             _ => sum,
         });
     sums.cloned().collect()

@@ -101,8 +101,9 @@ impl Kms {
                 changes.push(self.record_imported(name, own, &fingerprints).boxed());
             }
         }
-        change_all(changes).await?;
-        self.mark_exported(&fingerprints).await?;
+        change_all(changes).await.map_err(unfinished)?;
+        let marking = self.mark_exported(&fingerprints);
+        marking.await.map_err(unfinished)?;
         Ok(added)
     }
 
@@ -125,6 +126,17 @@ impl Kms {
             }
         }
         self.resolve(name, Purpose::Other).await.map(drop)
+    }
+}
+
+/// Nodes take keys even while the catalog has no quorum, as during a restore's merge.
+fn unfinished(error: KmsError) -> KmsError {
+    match error {
+        KmsError::Cluster(why) => KmsError::Cluster(format!(
+            "the keys are stored, but their records are unavailable: import the file again once the cluster has a quorum \
+             and any restore has finished merging ({why})"
+        )),
+        other => other,
     }
 }
 
