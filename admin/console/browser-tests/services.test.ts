@@ -45,7 +45,7 @@ test("a key is created, exported, rotated and retired", async () => {
   await act("Rotate");
   await press("Encrypt a bucket");
   await act("Start", { Bucket: "reports" });
-  await see(/no default encryption.*in the bucket’s Settings/, dialog());
+  await see(/no default encryption.*with “Settings › Encryption”/, dialog());
   await submit("Done");
   await see(/^Done$/, region("Existing objects"));
   await inspect("kms");
