@@ -410,9 +410,11 @@ fn a_follower_that_was_rolled_back_gets_nothing_until_it_is_paired_again() {
             .map(|it| it.lock().image().unwrap())
             .collect();
         here.revoke(&key).await;
+        here.wire.once("=ReplicateObject", Fate::Held);
         here.send("PUT /bucket/lost", "lost").await;
         here.catch_up().await;
         here.sync().await;
+        here.wire.cut();
         for gateway in &there.cluster.gateways.0 {
             gateway.lock().crash();
         }
@@ -420,6 +422,12 @@ fn a_follower_that_was_rolled_back_gets_nothing_until_it_is_paired_again() {
             machine.lock().restore(image).unwrap();
         }
         there.restart_gateways().await;
+        pass_seconds(10).await;
+        // Only the follower can stop a replica that is already on its way.
+        assert_eq!(here.wire.release().await, [409]);
+        assert_eq!(there.read("lost").await, "NoSuchKey");
+
+        here.wire.mend();
         here.send("PUT /bucket/new", "secret").await;
         pass_seconds(20).await;
         assert!(there.accepts_key(&key).await);
