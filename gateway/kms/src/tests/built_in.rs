@@ -52,6 +52,21 @@ async fn a_missing_key_is_not_replaced_and_an_import_brings_it_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_import_without_the_records_stores_the_keys_and_says_how_to_finish() {
+    let saved = Cluster::new().gateway().export().await.unwrap();
+    let cluster = Cluster::new();
+    let kms = cluster.gateway();
+    cluster.state.lock().records_are_unreadable = true;
+    let why = kms.import(&saved).await.unwrap_err().to_string();
+    for part in ["keys are stored", "import the file again", "no quorum"] {
+        assert!(why.contains(part), "{why}");
+    }
+    cluster.state.lock().records_are_unreadable = false;
+    assert_eq!(kms.import(&saved).await, Ok(0));
+    assert!(cluster.state.lock().records.contains_key(&name("master")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_key_whose_record_is_lost_is_found_again_and_copied() {
     let cluster = Cluster::new();
     cluster.gateway().create(&name("app"), None).await.unwrap();

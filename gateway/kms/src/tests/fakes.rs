@@ -34,6 +34,7 @@ pub(super) struct State {
     pub(super) keyrings: [BTreeSet<KeyringEntry>; 5],
     pub(super) down: Vec<usize>,
     pub(super) records: BTreeMap<KeyName, NamedKey>,
+    pub(super) records_are_unreadable: bool,
     pub(super) file: String,
     /// The versions of each transit key.
     pub(super) transit: BTreeMap<String, Vec<SecretKey>>,
@@ -139,7 +140,12 @@ impl Transport for Cluster {
 
 impl Registry for Cluster {
     fn read<'a>(&'a self, name: &'a KeyName) -> BoxFuture<'a, Result<Option<NamedKey>, KmsError>> {
-        Box::pin(async { Ok(self.state.lock().records.get(name).cloned()) })
+        Box::pin(async {
+            if self.state.lock().records_are_unreadable {
+                return Err(KmsError::Cluster("no quorum".to_owned()));
+            }
+            Ok(self.state.lock().records.get(name).cloned())
+        })
     }
 
     fn swap<'a>(
