@@ -111,6 +111,10 @@ source_archive() {
   mkdir "$folder/ringfort"
   "${list[@]}" | tar -C "$root" --null --ignore-failed-read -T - -c | tar -C "$folder/ringfort" -x
   [ -n "$binary" ] || cp -r "$root/admin/console/dist" "$folder/ringfort/admin/console/"
+  # A binary can be reproduced only with the profile that guided its build.
+  for arch in ${prebuilt:+"${arches[@]}"}; do
+    [ ! -e "$prebuilt/$arch/profile" ] || cp "$prebuilt/$arch/profile" "$folder/$arch.profdata"
+  done
   chmod -R u=rwX,go=rX "$folder"
   archive "$output/$sources.tar.gz" "$work" "$sources"
 }

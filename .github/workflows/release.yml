@@ -19,7 +19,7 @@ jobs:
           - { arch: amd64, runner: ubuntu-24.04 }
           - { arch: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 360
     container: buildpack-deps:bookworm-scm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -36,7 +36,7 @@ jobs:
           build_console
           SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
           export SOURCE_DATE_EPOCH
-          install -D "$(deploy/packages/build-static.sh "$ARCH")" target/built/ringfort
+          install -D "$(deploy/packages/build-static.sh "$ARCH" --train target/built/profile)" target/built/ringfort
           deploy/packages/glibc-source.sh "$ARCH" >target/built/glibc
           target/built/ringfort server --data target/trial --bucket photos &
           curl -fsS --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:9001/health/ready
