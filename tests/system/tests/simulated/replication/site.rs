@@ -170,7 +170,7 @@ fn objects_wait_for_earlier_revocations() {
 fn slow_comparisons_leave_commands_their_turn() {
     on_pair(async |here, _there| {
         here.wire.misbehave(|line| match line.contains(ROUTE) {
-            true => Fate::Delayed(Duration::from_secs(4)),
+            true => Fate::Delayed(Duration::from_millis(5_100)),
             false => Fate::Answered,
         });
         let writes = async {
@@ -181,8 +181,13 @@ fn slow_comparisons_leave_commands_their_turn() {
         };
         let commands = async {
             for _ in 0..3 {
-                pass_seconds(12).await;
+                pass_seconds(25).await;
+                here.wire.requests.lock().clear();
                 here.sync().await;
+                // Two for the running comparison, two for the command's own, and the link's greetings beside them.
+                let requests = here.wire.requests.lock();
+                let calls = requests.iter().filter(|it| it.contains(ROUTE)).count();
+                assert!(calls <= 8, "the command was overtaken: {calls} calls");
             }
         };
         tokio::select! {
