@@ -67,5 +67,6 @@ train() {
 [ "${2:-}" != --train ] || train >&2
 # The flags are split at blanks, and must not depend on where the caller keeps the file.
 [ -z "$profile" ] || install -D -m 644 "$profile" "$target/pgo-used/ringfort.profdata"
-build "${profile:+-C profile-use=$target/pgo-used/ringfort.profdata}"
+# The last crate was recorded unoptimised, so its counts do not match. Requests spend no time in it.
+build "${profile:+-C profile-use=$target/pgo-used/ringfort.profdata}" -C llvm-args=-no-pgo-warn-mismatch
 echo "$binary"
