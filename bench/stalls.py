@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +22,21 @@ SHOWN = 3
 Sample = tuple[float, str]
 
 
+def free_page_reports() -> int:
+    """How often this machine has returned free memory to its hypervisor, which may stop the virtual disk meanwhile."""
+    with suppress(OSError):
+        lines = Path("/proc/interrupts").read_text().splitlines()
+        return sum(int(word) for line in lines if line.endswith("reporting_vq") for word in takewhile(str.isdigit, line.split()[1:]))
+    return 0
+
+
 def blocked_threads(nodes: list[Any], ended: threading.Event) -> list[Sample]:
     """When a thread was in an uninterruptible wait, and in which function of the kernel."""
-    samples = []
+    samples, reports = [], free_page_reports()
     while not ended.wait(SAMPLE_SECONDS):
+        before, reports = reports, free_page_reports()
+        if reports > before:
+            samples.append((time.time() * 1000, "the hypervisor in free page reporting"))
         for node in nodes:
             # Threads and nodes may end at any time.
             with suppress(OSError):

@@ -160,6 +160,7 @@ def job(load: Load, case: str, name: str, *command: str) -> None:
 def background(load: Load) -> None:
     asked, server = load.asked, load.server
     load.prepare()
+    time.sleep(asked.settle_seconds)
     load.measure("at rest")
     if "node-killed" in asked.case:
         load.measure("node killed", fault=server.lose_node)
@@ -251,6 +252,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=compare.at_least(2), default=5, help="of one measurement (default: 5)")
     parser.add_argument("--rates", type=compare.at_least(1), nargs=2, metavar=("GETS", "PUTS"), help="per second, for every server")
     parser.add_argument("--objects", type=compare.at_least(1), default=24, help="of 64 MiB, for the background work (default: 24)")
+    parser.add_argument("--settle-seconds", type=compare.at_least(0), default=0, help="a pause after those uploads (default: 0)")
     parser.add_argument("--no-trace", action="store_true", help="do not explain Ringfort's slowest requests, which costs some CPU")
     parser.add_argument("--minio-host", metavar="IP", help="an address of this machine: in a container, MinIO refuses loopback")
     parser.add_argument("--load", default=Path(__file__).resolve().parents[1] / "target/release/ringfort-bench", help="the load generator")
