@@ -1,5 +1,6 @@
 //! The defaults that follow the machine's memory, cores and disks (docs/reference/limits.md).
 
+use ringfort_coordinator::CoordinatorOptions;
 use ringfort_engine::EngineOptions;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::server::ServerOptions;
@@ -58,6 +59,12 @@ impl Machine {
     /// Like [`Self::scale`], but only as far as there are four cores for each multiple.
     pub(crate) fn concurrency(self, usual: usize) -> usize {
         self.scale(usual).min(usual * (self.cores / 4).max(1))
+    }
+
+    /// A limit on spare buffers. They come on top of the memory for bodies, so they grow only as far as that has.
+    pub(crate) fn spare_bytes(self, usual: usize, body_memory_bytes: usize) -> usize {
+        let multiple = body_memory_bytes / CoordinatorOptions::default().body_memory_bytes;
+        self.scale(usual).min(usual.saturating_mul(multiple.max(1)))
     }
 
     /// For each of so many disks. The usual memory is enough for three.
@@ -153,6 +160,24 @@ mod tests {
             assert_eq!(found(groups, &unlimited), Some(8192));
         }
         assert_eq!(memory_mib(|_| None), None);
+    }
+
+    #[test]
+    fn spare_buffers_grow_only_with_the_memory_for_bodies() {
+        for (memory_mib, bodies_mib, expected) in [
+            (32 << 10, 1024, 96),
+            (32 << 10, 512, 48),
+            (32 << 10, 256, 24),
+            (32 << 10, 32, 24),
+            (256, 1024, 6),
+        ] {
+            let machine = Machine {
+                memory_mib,
+                cores: 2,
+            };
+            let spare = machine.spare_bytes(24 << 20, bodies_mib << 20);
+            assert_eq!(spare >> 20, expected, "{machine:?}, {bodies_mib}");
+        }
     }
 
     #[test]

@@ -35,7 +35,8 @@ pub(crate) async fn run<K: ProcessKind>(
     }
 
     tracing::debug!(machine = ?*MACHINE, "the defaults follow the machine");
-    ringfort_wire::buffers::scale_spares(|usual| MACHINE.scale(usual));
+    let body_memory_bytes = plan.coordinator.body_memory_bytes;
+    ringfort_wire::buffers::scale_spares(|usual| MACHINE.spare_bytes(usual, body_memory_bytes));
     let mut signals = Signals::install()?;
     let (lock, folder) = kind.open_folder(&mut plan).await?;
     // From here on the admin port says what the process waits for, and the other ports turn clients away.
