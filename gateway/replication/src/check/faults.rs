@@ -163,8 +163,6 @@ impl KeyTask<'_> {
             let is_newest = index + 1 == source.len();
             let kind = if version.object.is_some() {
                 let head = self.owed_head(version, is_newest).await?;
-                let above = history.versions.get(index + 1);
-                let head = head.filter(|it| !self.was_left_to_former_leader(it, above));
                 head.map(|head| match self.delivery(&head) {
                     Some(_) => FaultKind::Lost,
                     None if ReplicationState::of(&head.extensions).received.is_some() => {
@@ -202,21 +200,6 @@ impl KeyTask<'_> {
             faults.extend(self.cover(&history.versions[index], current, page).await?);
         }
         Ok(faults)
-    }
-
-    /// Whether the follower got this object, and has led while it was an older version. Its lifecycle rules were then free to remove
-    /// it, and they may have been deleted since.
-    fn was_left_to_former_leader(&self, head: &ObjectHead, above: Option<&HistoryEntry>) -> bool {
-        let link = self.link;
-        // It takes two terms for the lead to go there and come back.
-        let role = link.bucket.role.as_ref().filter(|it| it.term.number >= 2);
-        let (Some(role), Some(above)) = (role, above) else {
-            return false;
-        };
-        let receiver = self.delivery(head).and_then(|it| it.version_id);
-        link.is_pair()
-            && above.position.time.ms() < role.since_ms
-            && receiver.as_deref() == link.incarnation()
     }
 
     /// Judges another Ringfort's current version, which lies on top of ours. It is no fault if it came from here and was deleted

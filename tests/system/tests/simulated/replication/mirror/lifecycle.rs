@@ -106,45 +106,6 @@ fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
 }
 
 #[test]
-fn what_a_former_leader_has_expired_is_no_loss_once_the_rule_is_gone() {
-    on_sites(false, async |here, there| {
-        let old = here.send("PUT /bucket/key", "old").await;
-        here.send("PUT /bucket/key", "new").await;
-        pair(&here, &there).await;
-        switch(&here, false).await.unwrap();
-        settle(&there).await;
-        // Only that site has short days.
-        there.expire(OLDER_VERSIONS).await;
-        pass_seconds(20).await;
-        there.send("DELETE /bucket?lifecycle", "").await;
-        settle(&there).await;
-        switch(&there, false).await.unwrap();
-        settle(&here).await;
-        let old = format!("key?versionId={old}");
-        assert_eq!(here.read(&old).await, "old");
-        assert_eq!(there.read(&old).await, "NoSuchVersion");
-        assert!(here.wait().await);
-    });
-}
-
-#[test]
-fn a_version_that_was_current_at_the_switch_back_stays_a_loss() {
-    on_sites(false, async |here, there| {
-        let id = here.send("PUT /bucket/key", "current").await;
-        pair(&here, &there).await;
-        switch(&here, false).await.unwrap();
-        settle(&there).await;
-        erase(&there, "key", &id).await;
-        switch(&there, true).await.unwrap();
-        settle(&here).await;
-        here.send("PUT /bucket/key", "later").await;
-        here.catch_up().await;
-        assert!(!here.wait().await);
-        assert_eq!(here.link().await.evidence.unwrap().faults.missing_keys, 1);
-    });
-}
-
-#[test]
 fn an_expiry_reaches_the_site_that_wrote_the_object() {
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", "x").await;
