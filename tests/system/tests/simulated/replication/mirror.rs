@@ -56,9 +56,14 @@ fn all(force: bool) -> RoleChange {
 
 /// Returns the warnings. The error is the refusal.
 async fn switch(leader: &Site, force: bool) -> Result<Vec<String>, String> {
+    switch_with(leader, all(force)).await
+}
+
+async fn switch_with(leader: &Site, request: RoleChange) -> Result<Vec<String>, String> {
     let (admin, mut last) = (leader.cluster.admin(0), None);
     for _ in 0..30 {
-        let handover = admin.call(PostHandover { body: all(force) }).await.unwrap();
+        let body = request.clone();
+        let handover = admin.call(PostHandover { body }).await.unwrap();
         if handover.is_refused || handover.outcome == HandoverOutcome::Done {
             return handover.why.map_or(Ok(handover.warnings), Err);
         }

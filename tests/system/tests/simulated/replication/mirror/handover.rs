@@ -74,6 +74,26 @@ fn a_forced_switch_passes_a_deletion_that_was_refused_in_the_background() {
     });
 }
 
+/// The pair's job runs only at the leading site, so the switch itself must give the new link its option.
+#[test]
+fn a_bucket_that_is_switched_alone_sends_its_deletions_back() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let one = RoleChange {
+            bucket: Some("bucket".to_owned()),
+            ..RoleChange::default()
+        };
+        switch_with(&here, one).await.unwrap();
+        there.send("PUT /bucket/key", "old").await;
+        let id = there.send("PUT /bucket/key", "new").await;
+        there.catch_up().await;
+        assert_eq!(here.read("key").await, "new");
+        erase(&there, "key", &id).await;
+        there.catch_up().await;
+        assert_eq!(here.read("key").await, "old");
+    });
+}
+
 const HALF_DONE: [&str; 4] = ["a", "b", "c", "d"];
 
 fn cut_gateways_from(site: &Site, node: usize) {
