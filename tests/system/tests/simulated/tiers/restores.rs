@@ -1,6 +1,7 @@
 //! RestoreObject's temporary copies.
 
 use super::*;
+use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::ErrorCode;
 use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
 use ringfort_types::tier::TierRestore;
@@ -93,6 +94,28 @@ fn a_restore_outlives_its_gateway_is_extended_and_expires() {
         let names = store.event_names().await;
         let expected = ["Post", "Completed", "Post", "Delete"];
         assert_eq!(names, expected.map(|it| format!("s3:ObjectRestore:{it}")));
+    });
+}
+
+/// Such disks take a new expiry, which needs no room, but not its task.
+#[test]
+fn an_extension_on_very_full_disks_admits_that_it_may_be_applied() {
+    on_store(LONG_DAY_S, async |store| {
+        let version = store.put_in_tier("k", CHUNKED).await;
+        store.restore(&version, 1).await.unwrap();
+        let before = store.await_copy(&version).await;
+        pass_seconds(60).await;
+        for machine in &store.cluster.machines {
+            let platter = machine.lock().disk.platter.clone();
+            platter.set_capacity(Some(platter.used_bytes() + 120_000));
+        }
+        pass_seconds(10).await;
+        let told = refusal(&store.restore(&version, 4).await.unwrap_err());
+        assert_ne!(
+            store.head(&version).await.tier_restore(),
+            before.tier_restore()
+        );
+        assert!(told.message.contains("may have been applied"), "{told:?}");
     });
 }
 
