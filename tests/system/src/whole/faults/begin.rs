@@ -82,13 +82,15 @@ impl Faults<'_> {
                 self.later(short_ms, End::Torn(machine));
             }
             Fault::Blackout => {
+                // Some outlast the gateways' retries, which leaves writes in doubt.
+                let down_ms = if long_ms > 6_500 { long_ms } else { short_ms };
                 for machine in 0..self.cluster.machines.len() {
                     self.crash(machine, true);
                     if self.cluster.lie == Some(Mutation::DisksThatForget) {
                         self.cluster.machines[machine].lock().forget();
                     }
                     let spread_ms = self.random.between(0, 500);
-                    self.later(short_ms + spread_ms, End::Start(machine));
+                    self.later(down_ms + spread_ms, End::Start(machine));
                 }
             }
             Fault::Moved | Fault::Reinstalled => {
