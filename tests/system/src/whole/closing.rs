@@ -17,7 +17,8 @@ use futures_util::TryStreamExt as _;
 use http::Method;
 use ringfort_engine::{Engine, EngineError};
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_ring::layout::DiskStanding;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::id::BucketId;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -32,6 +33,8 @@ const FIRST_JUMP_MS: i64 = 75 * 365 * DAY_MS;
 const JUMP_MS: i64 = 8 * DAY_MS;
 /// Far more collections than any garbage needs.
 const PASSES_MAX: usize = 100;
+/// Longer than a former member's grace period. After a recovery, it may keep its rows for good.
+const LEAVES_WITHIN_S: u64 = 40;
 /// More than any run stores.
 const ROWS_MAX: usize = 100_000;
 
@@ -116,6 +119,7 @@ impl<'a> Closing<'a> {
         let garbage = &self.cluster.world.limits.garbage;
         // The three replicas of a partition take turns.
         sleep(garbage.every * 4 + garbage.delete_grace).await;
+        self.await_former_members().await;
         let read = inventory.read_all().await;
         if let Ok(served) = &read {
             if let Some(source) = source.filter(|_| restarts) {
@@ -138,6 +142,21 @@ impl<'a> Closing<'a> {
         let freed = self.delete_all(&mut inventory).await;
         report.check(Promise::SpaceReturns, freed);
         Ok(())
+    }
+
+    /// The jump ages tombstones, but does not end the grace period for which a former member keeps the rows that they replaced.
+    async fn await_former_members(&self) {
+        for _ in 0..LEAVES_WITHIN_S {
+            let has_rows = |layout: &Layout| {
+                self.engines()
+                    .iter()
+                    .any(|(_, it)| has_former_rows(it, layout))
+            };
+            if !self.cluster.layout().is_some_and(|it| has_rows(&it)) {
+                return;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 
     async fn delete_all(&mut self, inventory: &mut Inventory) -> Result<(), String> {
@@ -199,6 +218,20 @@ impl<'a> Closing<'a> {
         }
         Ok(buckets)
     }
+}
+
+/// Whether a disk holds rows of a partition that it has left.
+fn has_former_rows(engine: &Engine, layout: &Layout) -> bool {
+    (0..layout.partition_count())
+        .map(PartitionId)
+        .any(|partition| {
+            let mut members = layout
+                .rule(partition)
+                .into_iter()
+                .flat_map(|it| it.members());
+            members.all(|it| it.disk != engine.disk_id())
+                && !engine.digest(partition).rows.is_empty()
+        })
 }
 
 /// Describes what a disk holds although it should be gone.
