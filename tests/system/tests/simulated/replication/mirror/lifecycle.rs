@@ -106,6 +106,30 @@ fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
 }
 
 #[test]
+fn what_a_deleted_rule_has_expired_at_one_site_is_reported_and_repaired() {
+    on_sites(false, async |here, there| {
+        let old = here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        pair(&here, &there).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        // Only that site has short days.
+        there.expire(OLDER_VERSIONS).await;
+        pass_seconds(20).await;
+        there.send("DELETE /bucket?lifecycle", "").await;
+        settle(&there).await;
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        let old = format!("key?versionId={old}");
+        assert_eq!(there.read(&old).await, "NoSuchVersion");
+        assert!(!here.wait().await);
+        here.act(LinkAction::Repair).await;
+        assert!(here.wait().await);
+        assert_eq!(there.read(&old).await, "old");
+    });
+}
+
+#[test]
 fn an_expiry_reaches_the_site_that_wrote_the_object() {
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", "x").await;

@@ -88,13 +88,23 @@ impl Mirror<'_> {
             && !link.is_mending()
         {
             faults = self.faults(&link).await?;
-            let causes = self.explain_faults(&faults).await?.unwrap_or_default();
+            let mut causes = self.explain_faults(&faults).await?.unwrap_or_default();
+            // Rules may run apart, but the operator accepts no fault for that.
+            let has_expired = causes.contains(&Exemption::RulesRunApart);
+            causes.retain(|it| *it != Exemption::RulesRunApart);
             let is_explained = !causes.is_empty() && causes.into_iter().all(Exemption::excuses);
             let admins = &self.leader().admins;
             if is_explained {
                 admins.accept_faults(&link).await?;
                 admins
                     .change_link_to(MAIN, SITE_REMOTE, LinkAction::Resync)
+                    .await?;
+            } else if has_expired
+                && self.are_rules_gone().await?
+                && Exemption::RulesRunApart.excuses()
+            {
+                admins
+                    .change_link_to(MAIN, SITE_REMOTE, LinkAction::Repair)
                     .await?;
             }
         }
@@ -137,11 +147,17 @@ impl Mirror<'_> {
         let explain = |name: &VersionName| self.causes.explain_absence(name);
         let lacking = here.difference(&there).filter(is_faulty).map(explain);
         let covering = there.difference(&here).filter(is_faulty).map(explain);
-        // Rules may run apart, but that is no reason for a link to report a fault.
-        let causes = lacking.chain(covering.filter(Option::is_some));
-        Ok(causes
-            .filter(|it| *it != Some(Exemption::RulesRunApart))
-            .collect())
+        Ok(lacking.chain(covering.filter(Option::is_some)).collect())
+    }
+
+    /// Without rules, the leader keeps for good what only the follower had expired. So the link rightly misses it there.
+    async fn are_rules_gone(&self) -> Result<bool, String> {
+        let rules = self
+            .follower()
+            .main()
+            .read("", &[("lifecycle", "")])
+            .await?;
+        Ok(rules.status() == http::StatusCode::NOT_FOUND)
     }
 
     /// `replication compare`.
