@@ -236,7 +236,30 @@ impl Catalog {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::failure::refusal;
+    use crate::testing::{OneNode, bucket};
     use ringfort_types::id::BucketId;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_that_the_next_lookup_finishes_is_not_told_as_refused() {
+        for deletes in [false, true] {
+            let (node, new) = (OneNode::default(), bucket("bucket", "root"));
+            let (catalog, tags) = (node.catalog(), Default::default());
+            let created = catalog.create_bucket(&new.name, "root", &tags, None, &new.sharing);
+            created.await.unwrap();
+            let before = catalog.bucket_fresh(&new.name).await.unwrap().unwrap();
+            node.set_room(Some(1));
+            let changed = match deletes {
+                true => catalog.delete_bucket(&before).await,
+                false => catalog.expire_older_versions(&before, 1).await,
+            };
+            node.set_room(None);
+            let after = catalog.bucket_fresh(&new.name).await.unwrap();
+            assert!(after.is_none_or(|it| it.reference.generation > before.reference.generation));
+            let told = refusal(&changed.unwrap_err().into());
+            assert!(told.message.contains("may have been applied"), "{told:?}");
+        }
+    }
 
     fn record() -> BucketRecord {
         BucketRecord {

@@ -170,7 +170,8 @@ impl Catalog {
             }
             let deleting = bucket_register::deleting(record);
             if found.swap(Some(&deleting)).await? {
-                return self.finish_delete(name, &deleting).await;
+                let finished = self.finish_delete(name, &deleting).await;
+                return finished.map_err(CatalogError::after_write);
             }
         }
         Err(CatalogError::Busy)

@@ -103,6 +103,30 @@ impl OperationError {
             other => other.into(),
         }
     }
+
+    /// The failure of a step that follows the request's write. The client must not hear that nothing was written.
+    #[must_use]
+    pub fn after_write(self) -> Self {
+        match self {
+            Self::Write(error) => CatalogError::Write(error).after_write().into(),
+            Self::Catalog(error) => error.after_write().into(),
+            other => WriteError::OutcomeUnknown(other.describe()).into(),
+        }
+    }
+}
+
+impl CatalogError {
+    /// Like [`OperationError::after_write`]. An error that says how the change has ended, such as `BucketNotEmpty`, stays.
+    pub(crate) fn after_write(self) -> Self {
+        let why = match self {
+            Self::Write(WriteError::OutcomeUnknown(why)) => why,
+            Self::Write(WriteError::Full) => Obstacle::DisksFull.record(),
+            Self::Write(WriteError::Conflict) | Self::Busy => Obstacle::Contention.record(),
+            Self::Write(error) => error.to_string(),
+            other => return other,
+        };
+        Self::Write(WriteError::OutcomeUnknown(why))
+    }
 }
 
 impl From<S3Error> for OperationError {

@@ -218,7 +218,8 @@ impl Catalog {
             let next = self.follow_settings(&bucket.name, next, false).await?;
             if found.swap(Some(&next)).await? {
                 self.forget_bucket(&bucket.name);
-                return self.settled_bucket(&bucket.name).await.map(drop);
+                let settled = self.settled_bucket(&bucket.name).await;
+                return settled.map(drop).map_err(CatalogError::after_write);
             }
         }
         Err(CatalogError::Busy)

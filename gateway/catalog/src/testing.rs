@@ -69,6 +69,8 @@ struct Inner {
     interruption: Mutex<Option<Interruption>>,
     /// The register that takes no new value for now.
     is_stuck: Mutex<Option<String>>,
+    /// How many more values fit on the disk. `None`: any number.
+    room: Mutex<Option<usize>>,
     /// How many requests of each name have arrived.
     counts: Mutex<BTreeMap<&'static str, usize>>,
 }
@@ -138,6 +140,11 @@ impl OneNode {
         *self.0.is_stuck.lock() = register.map(str::to_owned);
     }
 
+    /// Has the disk take only so many more values, or any number.
+    pub fn set_room(&self, values: Option<usize>) {
+        *self.0.room.lock() = values;
+    }
+
     /// How many requests of this name the node has received.
     pub fn count(&self, name: &str) -> usize {
         self.0.counts.lock().get(name).copied().unwrap_or(0)
@@ -184,6 +191,10 @@ impl OneNode {
                 ))
             }
             Request::Accept(request) => {
+                if let Some(room) = self.0.room.lock().as_mut() {
+                    let full = || NodeError::new(NodeErrorCode::Full, "full");
+                    *room = room.checked_sub(1).ok_or_else(full)?;
+                }
                 let row = rows.entry(request.key).or_default();
                 let taken = acceptor::accept(&row.slot, &guard, &request.claim);
                 if matches!(taken, Ok(Accepting::Append)) {

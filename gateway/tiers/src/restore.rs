@@ -1,8 +1,8 @@
 //! RestoreObject: records the request in the version, and queues the copy.
 
 use super::{TaskKind, TierHandle};
-use ringfort_catalog::failure::{OperationError, refusal};
-use ringfort_coordinator::{Edited, WriteError};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::Edited;
 use ringfort_objects::ObjectVersion;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -78,7 +78,7 @@ impl TierHandle<'_> {
         // A refused request queues it too: the gateway that took the first may have died before this step.
         if let Some(tier) = labels::storage_class(&head.extensions).filter(|_| has_tier) {
             let queued = self.queue_restore(tier, &head).await;
-            queued.map_err(|error| after_write(&error))?;
+            queued.map_err(OperationError::after_write)?;
         }
         Ok(outcome.ok_or(ErrorCode::RestoreAlreadyInProgress)?)
     }
@@ -107,11 +107,4 @@ impl TierHandle<'_> {
             Some(TierRestore::Ready { expires_ms }) => self.object.now_ms() < expires_ms,
         }
     }
-}
-
-/// The version has changed already, so the client must not hear that nothing was written.
-fn after_write(error: &OperationError) -> OperationError {
-    // Records the obstacle, such as full disks, which the answer names.
-    drop(refusal(error));
-    WriteError::OutcomeUnknown(error.describe()).into()
 }
