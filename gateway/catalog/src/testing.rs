@@ -274,7 +274,8 @@ fn list(rows: &BTreeMap<RowKey, Stored>, request: &ListRequest) -> ListReply {
     };
     let entries = rows.iter().filter_map(|(row, stored)| {
         let key = row.key.as_str();
-        let is_asked_for = key.starts_with(&request.prefix) && is_behind(key);
+        let is_asked_for =
+            row.bucket == request.bucket && key.starts_with(&request.prefix) && is_behind(key);
         let state = KeyState::decode(&stored.state).ok()?;
         is_asked_for.then(|| ListEntry::Row {
             key: row.key.clone(),

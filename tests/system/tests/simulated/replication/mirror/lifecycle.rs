@@ -113,19 +113,24 @@ fn what_a_deleted_rule_has_expired_at_one_site_is_reported_and_repaired() {
         pair(&here, &there).await;
         switch(&here, false).await.unwrap();
         settle(&there).await;
-        // Only that site has short days.
-        there.expire(OLDER_VERSIONS).await;
-        pass_seconds(20).await;
-        there.send("DELETE /bucket?lifecycle", "").await;
-        settle(&there).await;
+        // Once that site has sent labels for it, it knows that this one has the version.
+        let old = format!("key?versionId={old}");
+        let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+        let line = format!("PUT /bucket/{old}&tagging");
+        there.send(&line, tags).await;
         switch(&there, false).await.unwrap();
         settle(&here).await;
-        let old = format!("key?versionId={old}");
-        assert_eq!(there.read(&old).await, "NoSuchVersion");
-        assert!(!here.wait().await);
-        here.act(LinkAction::Repair).await;
-        assert!(here.wait().await);
-        assert_eq!(there.read(&old).await, "old");
+        // Only this site has short days.
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(20).await;
+        assert_eq!(here.read(&old).await, "NoSuchVersion");
+        here.send("DELETE /bucket?lifecycle", "").await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        assert!(!there.wait().await);
+        there.act(LinkAction::Repair).await;
+        assert!(there.wait().await);
+        assert_eq!(here.read(&old).await, "old");
     });
 }
 
