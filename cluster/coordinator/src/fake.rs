@@ -35,6 +35,7 @@ pub(super) struct FakeNode {
     pub(super) verified: Vec<ChunkId>,
     /// What it found on its disk when it started.
     pub(super) horizon: Timestamp,
+    pub(super) generation: Generation,
     pub(super) floor: Ballot,
     pub(super) bound: Timestamp,
     pub(super) is_full: bool,
@@ -173,7 +174,7 @@ impl FakeNode {
     fn answer(&mut self, request: Request, payload: Bytes, now_ms: u64) -> Reply {
         let guard = Guard {
             epoch: Epoch(1),
-            generation: Generation(0),
+            generation: self.generation,
             floor: self.floor,
             bound: self.bound,
             horizon: self.horizon,

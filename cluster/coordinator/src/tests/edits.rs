@@ -122,6 +122,24 @@ async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     }
 }
 
+/// One replica takes the row, and the others have just learned of a change to the bucket.
+#[tokio::test(start_paused = true)]
+async fn a_change_in_place_is_in_doubt_when_its_bucket_changes() {
+    let (rig, [id, ..]) = Rig::with_versions(Level(2)).await;
+    let nodes = rig.cluster.nodes.clone();
+    rig.cluster.script(move |node, request| {
+        if node > 0 && matches!(request, Request::Accept(accept) if accept.key == row_of(id)) {
+            nodes.lock()[node].generation = Generation(1);
+        }
+        None
+    });
+    let held = rig.lock_version(id, HOLD).await;
+    assert!(
+        matches!(held, Err(WriteError::OutcomeUnknown(_))),
+        "{held:?}"
+    );
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_hold_survives_new_versions_other_amendments_and_promotion() {
     for level in LEVELS {

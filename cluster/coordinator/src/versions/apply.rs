@@ -196,7 +196,7 @@ impl Coordinator {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
             // The row may have been written, although its key was not.
-            Err(error) if was_in_place && error != WriteError::BucketChanged => {
+            Err(error) if was_in_place => {
                 return Err(WriteError::OutcomeUnknown(error.to_string()));
             }
             Ok(Proposed::Refused(_)) if was_in_place => {
