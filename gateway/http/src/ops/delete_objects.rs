@@ -75,6 +75,9 @@ pub(super) async fn delete_objects(
 }
 
 /// Authorizes and carries out each entry, and returns the outcomes in the same order.
+///
+/// # Errors
+/// The bucket was deleted or replaced, and no entry had an effect. Only then may the request start over in another bucket.
 pub(super) async fn delete_entries(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -88,16 +91,49 @@ pub(super) async fn delete_entries(
     }
     let (indexes, groups): (Vec<_>, Vec<_>) = by_key.into_values().unzip();
     let fresh = OnceCell::new();
-    let groups: Vec<Result<Vec<DeleteOutcome>, OperationError>> = stream::iter(groups)
+    let groups: Vec<Vec<EntryResult>> = stream::iter(groups)
         .map(|entries| delete_key_entries(request, bucket, &fresh, entries).boxed())
         .buffered(AT_ONCE)
         .collect()
         .await;
     let mut in_order = BTreeMap::new();
     for (indexes, outcomes) in indexes.into_iter().zip(groups) {
-        in_order.extend(indexes.into_iter().zip(outcomes?));
+        in_order.extend(indexes.into_iter().zip(outcomes));
     }
-    Ok(in_order.into_values().collect())
+    let may_have_deleted = in_order.values().any(EntryResult::may_have_deleted);
+    in_order
+        .into_values()
+        .map(|result| match result {
+            EntryResult::Done(outcome) => Ok(outcome),
+            EntryResult::BucketGone(entry, failure) if may_have_deleted => {
+                Ok(outcome(request, bucket, entry, Err(failure)))
+            }
+            EntryResult::BucketGone(_, failure) => Err(failure),
+        })
+        .collect()
+}
+
+enum EntryResult {
+    Done(DeleteOutcome),
+    /// The other entries decide whether this fails the whole request.
+    BucketGone(DeleteEntry, OperationError),
+}
+
+impl EntryResult {
+    fn may_have_deleted(&self) -> bool {
+        let Self::Done(outcome) = self else {
+            return false;
+        };
+        !matches!(&outcome.result, Err(error) if error.code.status() < 500)
+    }
+}
+
+fn is_bucket_gone(failure: &OperationError) -> bool {
+    match failure {
+        OperationError::BucketChanged => true,
+        OperationError::Refused(error) => error.code == ErrorCode::NoSuchBucket,
+        _ => false,
+    }
 }
 
 /// Whether the requester may delete any of the entries.
@@ -130,7 +166,7 @@ async fn delete_key_entries(
     bucket: &Arc<Bucket>,
     fresh: &FreshBucket,
     entries: Vec<DeleteEntry>,
-) -> Result<Vec<DeleteOutcome>, OperationError> {
+) -> Vec<EntryResult> {
     let mut results = Vec::new();
     while let rest @ [first, ..] = &entries[results.len()..] {
         let turn = request.coordinator().batch_turn().await;
@@ -144,7 +180,10 @@ async fn delete_key_entries(
     }
     let results = entries.into_iter().zip(results);
     results
-        .map(|(entry, result)| outcome(request, bucket, entry, result))
+        .map(|(entry, result)| match result {
+            Err(failure) if is_bucket_gone(&failure) => EntryResult::BucketGone(entry, failure),
+            result => EntryResult::Done(outcome(request, bucket, entry, result)),
+        })
         .collect()
 }
 
@@ -199,32 +238,23 @@ async fn delete_version_batch(
     results
 }
 
-/// The outcome of an entry.
-///
-/// # Errors
-/// The bucket was deleted or replaced. That fails the whole request, not just this entry.
+/// Audits an entry, and returns its outcome.
 fn outcome(
     request: &RequestContext,
     bucket: &Bucket,
     entry: DeleteEntry,
     result: Result<DeleteResult, OperationError>,
-) -> Result<DeleteOutcome, OperationError> {
-    let result = match result {
-        Err(OperationError::BucketChanged) => return Err(OperationError::BucketChanged),
-        Err(OperationError::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
-            return Err(error.into());
-        }
-        other => other.map_err(|failure| refusal(&failure)),
-    };
+) -> DeleteOutcome {
+    let result = result.map_err(|failure| refusal(&failure));
     request.audit_delete_entry(bucket, &entry, result.as_ref().err());
-    Ok(DeleteOutcome {
+    DeleteOutcome {
         key: entry.key,
         version_id: entry.version_id,
         result: result.map(|deleted| {
             let marker = deleted.version.filter(|_| deleted.is_marker);
             marker.map(|version| version.as_str().to_owned())
         }),
-    })
+    }
 }
 
 async fn delete_entry(

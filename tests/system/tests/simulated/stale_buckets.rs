@@ -1,4 +1,4 @@
-//! One gateway has cached a plain bucket, and another enables versioning and object lock. The first answers as if it knew.
+//! One gateway has cached a plain bucket, and another changes or replaces it. The first answers as if it knew.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -79,5 +79,42 @@ fn no_request_is_answered_from_a_stale_bucket() {
             let deletes = case[0] == "DELETE /k" || case[1] == "delete=";
             assert_eq!(status == StatusCode::NOT_FOUND, deletes, "{case:?}");
         }
+    });
+}
+
+#[test]
+fn a_batch_starts_over_in_a_new_bucket_only_if_it_has_deleted_nothing() {
+    on_cluster(1, async |cluster| {
+        let ask = async |gateway, line: &str, query: &str, body: &str| {
+            let client = &mut Client::new(&cluster.clients(1), Duration::from_secs(60));
+            send(client, gateway, ("bucket", ""), [line, query, "", body])
+                .await
+                .0
+        };
+        let must = async |lines: &[&str]| {
+            for line in lines {
+                assert!(ask(1, line, "", "").await.is_success(), "{line}");
+            }
+        };
+        // The entries of one key run in turn, so this batch outlasts its bucket.
+        let entries = "<Object><Key>k</Key></Object>".repeat(1_000);
+        let document = format!("<Delete>{entries}</Delete>");
+        let delete = async || ask(0, "POST ", "delete=", &document).await;
+
+        must(&["PUT "]).await;
+        ask(0, "HEAD ", "", "").await;
+        must(&["DELETE ", "PUT ", "PUT /k"]).await;
+        assert_eq!(delete().await, StatusCode::OK);
+        assert_eq!(ask(1, "HEAD /k", "", "").await, StatusCode::NOT_FOUND);
+
+        must(&["PUT /k"]).await;
+        let replace = async {
+            while ask(1, "HEAD /k", "", "").await.is_success() {}
+            must(&["DELETE ", "PUT ", "PUT /k"]).await;
+        };
+        let (status, ()) = futures_util::future::join(delete(), replace).await;
+        assert_eq!(status, StatusCode::OK);
+        must(&["HEAD /k", "DELETE /k", "DELETE "]).await;
+        assert_eq!(delete().await, StatusCode::NOT_FOUND);
     });
 }
