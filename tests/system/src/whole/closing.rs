@@ -129,7 +129,7 @@ impl<'a> Closing<'a> {
                 let restored = Box::pin(restored).await.map_err(|it| it.to_string());
                 report.check(Promise::Restores, restored.clone());
                 restored?;
-                // Its client has just deleted its objects. A disk that has left their partition may still hold them.
+                // Extraction expects a cluster at rest, and the restore's client has just deleted its objects.
                 let bucket = self.buckets().await?.remove("restored");
                 let bucket = bucket.ok_or("a restored bucket is not listed")?;
                 self.await_gone(Gone::RowsOf(bucket), 0).await?;

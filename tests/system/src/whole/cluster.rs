@@ -239,6 +239,14 @@ impl Cluster {
         self.client_clock.set_error_ms(error_ms);
     }
 
+    /// Sets the free space on each node's first disk.
+    pub fn leave_free(&self, bytes: u64) {
+        for machine in &self.machines {
+            let platter = machine.lock().disk.platter.clone();
+            platter.set_capacity(Some(platter.used_bytes() + bytes));
+        }
+    }
+
     /// Starts the nodes that do not run.
     ///
     /// # Errors

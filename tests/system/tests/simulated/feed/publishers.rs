@@ -176,10 +176,7 @@ fn full_disks_take_deletions_and_their_events() {
     on_store(Versioning::Unversioned, async |store| {
         let put = store.send(0, Method::PUT, "k").await;
         pass_ms(1_000).await;
-        for machine in &store.cluster.machines {
-            let platter = machine.lock().disk.platter.clone();
-            platter.set_capacity(Some(platter.used_bytes() + 250_000));
-        }
+        store.cluster.leave_free(250_000);
         pass_ms(10_000).await;
         let deleted = store.send(0, Method::DELETE, "k").await;
         for machine in &store.cluster.machines {

@@ -29,10 +29,7 @@ impl Store {
 
     /// Sets the free space of all disks, and waits until their nodes know whether they are full.
     async fn leave_free(&self, bytes: u64) {
-        for machine in &self.cluster.machines {
-            let platter = machine.lock().disk.platter.clone();
-            platter.set_capacity(Some(platter.used_bytes() + bytes));
-        }
+        self.cluster.leave_free(bytes);
         let is_unaware =
             |it: &ringfort_engine::Engine| it.is_full() != (bytes < it.reserve_bytes());
         while self.engines().iter().any(is_unaware) {
@@ -63,11 +60,7 @@ fn a_rewrite_waits_while_the_disks_are_full_and_loses_nothing() {
         }
         let staged = store.stage(&versions[1].0).await;
         store.start(Encrypt).await;
-        let machines = store.cluster.machines.iter();
-        let platters: Vec<_> = machines.map(|it| it.lock().disk.platter.clone()).collect();
-        for platter in &platters {
-            platter.set_capacity(Some(platter.used_bytes() + 100_000));
-        }
+        store.cluster.leave_free(100_000);
         while store.engines().iter().any(|it| it.has_room_for_copies()) {
             pass_seconds(1).await;
         }
@@ -79,9 +72,7 @@ fn a_rewrite_waits_while_the_disks_are_full_and_loses_nothing() {
         for (id, len) in &versions {
             assert!(store.get(id).await.body == body(*len), "{len} bytes");
         }
-        for platter in &platters {
-            platter.set_capacity(Some(1 << 30));
-        }
+        store.cluster.leave_free(1 << 30);
         assert_eq!(store.await_end().await.failed, 0);
         pass_seconds(100).await;
         for (id, len) in &versions {

@@ -415,10 +415,7 @@ fn bodies_leave_full_disks() {
     on_store(SHORT_DAY_S, async |store| {
         let version = store.put("k", CHUNKED, &[]).await;
         let before = store.head(&version).await;
-        for machine in &store.cluster.machines {
-            let platter = machine.lock().disk.platter.clone();
-            platter.set_capacity(Some(platter.used_bytes() + 250_000));
-        }
+        store.cluster.leave_free(250_000);
         pass_seconds(10).await;
         for machine in &store.cluster.machines {
             assert!(machine.lock().running.as_ref().unwrap().node.engines()[0].is_full());

@@ -105,10 +105,7 @@ fn an_extension_on_very_full_disks_admits_that_it_may_be_applied() {
         store.restore(&version, 1).await.unwrap();
         let before = store.await_copy(&version).await;
         pass_seconds(60).await;
-        for machine in &store.cluster.machines {
-            let platter = machine.lock().disk.platter.clone();
-            platter.set_capacity(Some(platter.used_bytes() + 120_000));
-        }
+        store.cluster.leave_free(120_000);
         pass_seconds(10).await;
         let told = refusal(&store.restore(&version, 4).await.unwrap_err());
         assert_ne!(
