@@ -14,6 +14,7 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
 use ringfort_wire::task::{boxed, spawn_boxed};
+use ringfort_wire::timeline::Obstacle;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -197,6 +198,9 @@ impl Coordinator {
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
             // The row may have been written, although its key was not.
             Err(error) if was_in_place => {
+                if error == WriteError::BucketChanged {
+                    Obstacle::Other("the bucket has changed").record();
+                }
                 return Err(WriteError::OutcomeUnknown(error.to_string()));
             }
             Ok(Proposed::Refused(_)) if was_in_place => {

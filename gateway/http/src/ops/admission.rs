@@ -7,6 +7,7 @@ use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, SWITCHING};
+use ringfort_minio::extension::Extension;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
@@ -20,7 +21,8 @@ pub(super) async fn authorized_bucket(
 ) -> Result<Arc<Bucket>, OperationError> {
     let name = request.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
-    let is_fresh = reads_bucket_itself(request.routed.operation);
+    // A forced delete stays in its first bucket, so that one must be current.
+    let is_fresh = reads_bucket_itself(request.routed.operation) || request.is_forced_delete();
     let mut bucket = request
         .authorize_bucket(name, &request.access(), is_fresh)
         .await?;
@@ -51,6 +53,10 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
 }
 
 impl RequestContext {
+    pub(super) fn is_forced_delete(&self) -> bool {
+        self.extension == Some(Extension::ForceDelete)
+    }
+
     async fn admit(&self, bucket: &Bucket, pace: &mut Throttle) -> Result<(), OperationError> {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         self.check_version_id(bucket)?;

@@ -10,7 +10,7 @@ use futures_util::stream::StreamExt as _;
 use futures_util::{FutureExt as _, stream};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::{OperationError, refusal};
-use ringfort_coordinator::REMOVALS_MAX;
+use ringfort_coordinator::{REMOVALS_MAX, WriteError};
 use ringfort_objects::{ATTEMPTS_MAX, Actor, DeleteResult, VersionRemoval};
 use ringfort_s3::checksum_headers::RequestChecksums;
 use ringfort_s3::condition::WriteCondition;
@@ -100,13 +100,16 @@ pub(super) async fn delete_entries(
     for (indexes, outcomes) in indexes.into_iter().zip(groups) {
         in_order.extend(indexes.into_iter().zip(outcomes));
     }
-    let may_have_deleted = in_order.values().any(EntryResult::may_have_deleted);
+    let may_have_deleted = in_order
+        .values()
+        .any(|it| matches!(it, EntryResult::MayHaveDeleted(_)));
     in_order
         .into_values()
         .map(|result| match result {
-            EntryResult::Done(outcome) => Ok(outcome),
-            EntryResult::BucketGone(entry, failure) if may_have_deleted => {
-                Ok(outcome(request, bucket, entry, Err(failure)))
+            EntryResult::MayHaveDeleted(outcome) | EntryResult::Failed(outcome) => Ok(outcome),
+            EntryResult::BucketGone(entry, _) if may_have_deleted => {
+                let gone = Err(ErrorCode::NoSuchBucket.into());
+                Ok(outcome(request, bucket, entry, gone))
             }
             EntryResult::BucketGone(_, failure) => Err(failure),
         })
@@ -114,18 +117,11 @@ pub(super) async fn delete_entries(
 }
 
 enum EntryResult {
-    Done(DeleteOutcome),
+    /// It succeeded, or its outcome is unknown.
+    MayHaveDeleted(DeleteOutcome),
+    Failed(DeleteOutcome),
     /// The other entries decide whether this fails the whole request.
     BucketGone(DeleteEntry, OperationError),
-}
-
-impl EntryResult {
-    fn may_have_deleted(&self) -> bool {
-        let Self::Done(outcome) = self else {
-            return false;
-        };
-        !matches!(&outcome.result, Err(error) if error.code.status() < 500)
-    }
 }
 
 fn is_bucket_gone(failure: &OperationError) -> bool {
@@ -182,7 +178,10 @@ async fn delete_key_entries(
     results
         .map(|(entry, result)| match result {
             Err(failure) if is_bucket_gone(&failure) => EntryResult::BucketGone(entry, failure),
-            result => EntryResult::Done(outcome(request, bucket, entry, result)),
+            Ok(_) | Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => {
+                EntryResult::MayHaveDeleted(outcome(request, bucket, entry, result))
+            }
+            Err(_) => EntryResult::Failed(outcome(request, bucket, entry, result)),
         })
         .collect()
 }

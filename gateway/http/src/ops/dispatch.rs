@@ -15,7 +15,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_minio::extension::Extension;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::settings::Setting;
@@ -27,7 +26,7 @@ pub(super) fn dispatch<'a>(
     bucket: &'a Arc<Bucket>,
     document: &'a Bytes,
 ) -> BoxFuture<'a, Result<Response, OperationError>> {
-    let is_forced = request.extension == Some(Extension::ForceDelete);
+    let is_forced = request.is_forced_delete();
     match request.routed.operation {
         Operation::DeleteBucket if is_forced => force_delete::bucket(request, bucket).boxed(),
         Operation::DeleteObject if is_forced && request.routed.version.is_none() => {

@@ -429,7 +429,12 @@ async fn run_in_bucket(
         {
             failure = Box::pin(request.hide_if_missing(&bucket, key, failure)).await;
         }
-        bucket = request.retry_with(&bucket, failure).await?;
+        let again = request.retry_with(&bucket, failure).await?;
+        // It may have emptied the old bucket, and must not empty the new one too.
+        if request.is_forced_delete() && again.reference.id != bucket.reference.id {
+            return Err(ErrorCode::NoSuchBucket.into());
+        }
+        bucket = again;
     }
     Err(S3Error::kept_changing().into())
 }

@@ -82,39 +82,61 @@ fn no_request_is_answered_from_a_stale_bucket() {
     });
 }
 
-#[test]
-fn a_batch_starts_over_in_a_new_bucket_only_if_it_has_deleted_nothing() {
-    on_cluster(1, async |cluster| {
-        let ask = async |gateway, line: &str, query: &str, body: &str| {
+/// Sends a request that deletes `k`, once after the bucket was replaced, and once while it is replaced.
+fn delete_in_replaced_bucket(case: [String; 4], when_interrupted: StatusCode) {
+    on_cluster(1, async move |cluster| {
+        let ask = async |gateway, case: [&str; 4]| {
             let client = &mut Client::new(&cluster.clients(1), Duration::from_secs(60));
-            send(client, gateway, ("bucket", ""), [line, query, "", body])
-                .await
-                .0
+            send(client, gateway, ("bucket", ""), case).await.0
         };
         let must = async |lines: &[&str]| {
             for line in lines {
-                assert!(ask(1, line, "", "").await.is_success(), "{line}");
+                assert!(ask(1, [line, "", "", ""]).await.is_success(), "{line}");
             }
         };
-        // The entries of one key run in turn, so this batch outlasts its bucket.
-        let entries = "<Object><Key>k</Key></Object>".repeat(1_000);
-        let document = format!("<Delete>{entries}</Delete>");
-        let delete = async || ask(0, "POST ", "delete=", &document).await;
+        let has_key = async || ask(1, ["HEAD /k", "", "", ""]).await != StatusCode::NOT_FOUND;
+        let delete = async || ask(0, case.each_ref().map(String::as_str)).await;
 
         must(&["PUT "]).await;
-        ask(0, "HEAD ", "", "").await;
+        ask(0, ["HEAD ", "", "", ""]).await;
         must(&["DELETE ", "PUT ", "PUT /k"]).await;
-        assert_eq!(delete().await, StatusCode::OK);
-        assert_eq!(ask(1, "HEAD /k", "", "").await, StatusCode::NOT_FOUND);
+        assert!(delete().await.is_success());
+        assert!(!has_key().await);
 
         must(&["PUT /k"]).await;
+        let (network, deleter) = (&cluster.world.network, cluster.gateways.0[0].lock().id());
+        // A forced delete lists again after it has deleted the key.
+        network.delay("List", Duration::from_millis(400));
         let replace = async {
-            while ask(1, "HEAD /k", "", "").await.is_success() {}
+            while has_key().await {}
+            for machine in &cluster.machines {
+                network.cut(deleter, machine.lock().id);
+            }
             must(&["DELETE ", "PUT ", "PUT /k"]).await;
+            network.mend();
         };
         let (status, ()) = futures_util::future::join(delete(), replace).await;
-        assert_eq!(status, StatusCode::OK);
         must(&["HEAD /k", "DELETE /k", "DELETE "]).await;
+        assert_eq!(status, when_interrupted);
         assert_eq!(delete().await, StatusCode::NOT_FOUND);
     });
+}
+
+#[test]
+fn a_batch_starts_over_in_a_new_bucket_only_if_it_has_deleted_nothing() {
+    // The entries of one key run in turn.
+    let entries = "<Object><Key>k</Key></Object>".repeat(100);
+    let case = [
+        "POST ",
+        "delete=",
+        "",
+        &format!("<Delete>{entries}</Delete>"),
+    ];
+    delete_in_replaced_bucket(case.map(str::to_owned), StatusCode::OK);
+}
+
+#[test]
+fn a_forced_delete_empties_only_one_bucket() {
+    let case = ["DELETE /k", "", "x-minio-force-delete=true", ""];
+    delete_in_replaced_bucket(case.map(str::to_owned), StatusCode::NOT_FOUND);
 }
