@@ -48,7 +48,7 @@ use tokio::time::sleep;
 const STAGED: u64 = 0x73_7461_6765;
 
 /// Below this level, each process has a damage log of its own.
-const SHARED_DAMAGE_LOG: Level = Level(4);
+pub(super) const SHARED_DAMAGE_LOG: Level = Level(4);
 
 /// Gives some seeds a staged fault, and every staged fault the nodes that it needs.
 pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {

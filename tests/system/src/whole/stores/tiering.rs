@@ -10,7 +10,7 @@ use crate::whole::cluster::Cluster;
 use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
-use crate::whole::health::{Checker, VersionName};
+use crate::whole::health::{Checker, SHARED_DAMAGE_LOG, VersionName};
 use crate::whole::objects::{self, TIER};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
@@ -199,7 +199,7 @@ impl Tiering {
             self.store.objects.lock().extend(lost);
         } else {
             if random.chance(500) {
-                report.check(Promise::StoreReportClears, accept_loss(cluster).await);
+                report.check(Promise::StoreReportClears, accept_loss(run).await);
             }
             own_bucket(run).delete_version(KEY, "null").await?;
         }
@@ -310,8 +310,8 @@ async fn start_sweep(run: Run<'_>) {
 }
 
 /// The damage log names the lost version, and accepting that clears the claim.
-async fn accept_loss(cluster: &Cluster) -> Result<(), String> {
-    let checker = Checker::new(cluster);
+async fn accept_loss(run: Run<'_>) -> Result<(), String> {
+    let checker = Checker::new(run.cluster);
     let lost = VersionName {
         bucket: BUCKET.to_owned(),
         key: KEY.to_owned(),
@@ -319,8 +319,21 @@ async fn accept_loss(cluster: &Cluster) -> Result<(), String> {
     };
     checker.await_damage(&[lost].into(), SHOWS_WITHIN).await?;
     checker.accept_losses().await?;
-    let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
-    confirmed.await.map(drop)
+    let has_several_logs = run.settings.final_level() < SHARED_DAMAGE_LOG;
+    tokio::select! {
+        biased;
+        confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN) => confirmed.map(drop),
+        failed = keep_accepting(run.cluster), if has_several_logs => failed,
+    }
+}
+
+/// Accepts a loss at each gateway that meets it.
+async fn keep_accepting(cluster: &Cluster) -> Result<(), String> {
+    let checker = Checker::new(cluster);
+    loop {
+        checker.accept_losses().await?;
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 pub(super) fn definition() -> PutTier {
