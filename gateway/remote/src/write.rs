@@ -14,7 +14,7 @@ use crate::{Feature, ObjectRef, RemoteError, RemoteStore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, Method, Request, Response};
 use parking_lot::Mutex;
 use quick_xml::escape::escape;
@@ -76,6 +76,22 @@ impl Payload {
             md5: Some(md5.finish()),
             open: Arc::new(move || stream::iter([Ok(bytes.clone())]).boxed()),
         }
+    }
+
+    /// Reads a body for its MD5.
+    ///
+    /// # Errors
+    /// The body's.
+    pub async fn md5_of<E>(mut body: BoxStream<'_, Result<Bytes, E>>) -> Result<[u8; 16], E> {
+        let mut md5 = ringfort_md5::Md5::default();
+        while let Some(bytes) = body.try_next().await? {
+            for piece in bytes.chunks(256 << 10) {
+                md5.update(piece);
+                // Clients share this thread.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(md5.finish())
     }
 
     /// Sends a signed request with this body. It times out only if nothing moves.

@@ -268,19 +268,27 @@ impl Ciphertext {
     }
 }
 
-/// Stores one object. Every attempt sends the same bytes, so one that lands late does no harm.
+/// Stores one object. An attempt can land after the read-back, so each sends the same bytes, and their MD5.
 async fn store(
     client: &TierClient,
     key: &str,
     length: u64,
     open: impl Fn() -> BodyStream + Send + Sync + 'static,
 ) -> Result<(), ReadError> {
+    let mut pauses = PAUSES_MS.into_iter().map(Duration::from_millis);
+    let md5 = loop {
+        match Payload::md5_of(open()).await {
+            Ok(md5) => break md5,
+            Err(error @ ReadError::Corrupt(_)) => return Err(error),
+            Err(error) => tokio::time::sleep(pauses.next().ok_or(error)?).await,
+        }
+    };
     // To the HTTP client, a body that cannot be read looks like a store that is down.
     let unreadable = Arc::new(Mutex::new(None::<ReadError>));
     let shared = Arc::clone(&unreadable);
     let payload = Payload {
         length,
-        md5: None,
+        md5: Some(md5),
         open: Arc::new(move || {
             let shared = Arc::clone(&shared);
             let body = open().map_err(move |error| {
@@ -289,17 +297,16 @@ async fn store(
             body.boxed()
         }),
     };
-    let mut pauses = PAUSES_MS.into_iter();
     loop {
         let stored = client.put(key, payload.clone()).await;
         let unread = unreadable.lock().take();
-        let pause_ms = pauses.next();
+        let pause = pauses.next();
         let is_transient = match &unread {
             Some(error) => !matches!(error, ReadError::Corrupt(_)),
             None => matches!(stored, Err(RemoteError::Unavailable(_))),
         };
-        match pause_ms.filter(|_| is_transient) {
-            Some(pause_ms) => tokio::time::sleep(Duration::from_millis(pause_ms)).await,
+        match pause.filter(|_| is_transient) {
+            Some(pause) => tokio::time::sleep(pause).await,
             None => {
                 let expiry = unread.map_or_else(|| client.note(key, stored), Err)?;
                 return client.check_kept(expiry.as_deref());

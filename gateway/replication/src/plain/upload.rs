@@ -246,18 +246,11 @@ impl KeyTask<'_> {
         version: &ObjectVersion,
         range: Range<u64>,
     ) -> Result<[u8; 16], OperationError> {
-        let mut md5 = ringfort_md5::Md5::default();
-        if !range.is_empty() {
-            let mut body = self.object().read(version, range).await?;
-            while let Some(bytes) = body.try_next().await? {
-                for piece in bytes.chunks(256 << 10) {
-                    md5.update(piece);
-                    // Clients share this thread.
-                    tokio::task::yield_now().await;
-                }
-            }
-        }
-        Ok(md5.finish())
+        let body = match range.is_empty() {
+            true => stream::empty().boxed(),
+            false => self.object().read(version, range).await?,
+        };
+        Ok(Payload::md5_of(body).await?)
     }
 }
 

@@ -1,6 +1,7 @@
 //! An S3 store in memory with the one bucket `cold`, and with the faults of a real one.
 
 use super::denial::{Denial, access_denied, error, respond};
+use crate::model::digest::md5_base64;
 use crate::random::Random;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response};
@@ -31,7 +32,7 @@ pub enum Behaviour {
     NeverAnswers,
     /// Stores objects, but answers their PUTs only once it works again.
     HoldsAnswers,
-    /// Stores every object with one wrong bit.
+    /// Flips a bit: of a new object on its disk, and of a replacement on its way.
     DamagesWrites,
     /// Hides its lifecycle rules, and announces the expiry of each object that is read.
     Expires,
@@ -105,14 +106,18 @@ impl TierStore {
         let query = request.uri().query().unwrap_or_default();
         let mut response = match *request.method() {
             Method::PUT if self.fails() => {
-                let (objects, body) = (Arc::clone(&self.objects), request.into_body());
+                let objects = Arc::clone(&self.objects);
                 tokio::spawn(async move {
                     sleep(LATE_PUT).await;
-                    objects.lock().insert(key, body);
+                    let mut objects = objects.lock();
+                    // Damage matters most where a retry has been read back.
+                    if let Some(body) = receive(&request, objects.contains_key(&key)) {
+                        objects.insert(key, body);
+                    }
                 });
                 return Err(HttpError::TimedOut);
             }
-            Method::PUT => self.put(key, request.into_body()).await,
+            Method::PUT => self.put(key, &request).await,
             Method::DELETE => {
                 self.objects.lock().remove(&key);
                 respond(204, Bytes::new())
@@ -129,8 +134,13 @@ impl TierStore {
         }
     }
 
-    async fn put(&self, key: String, mut body: Bytes) -> Response<Bytes> {
-        if self.is(Behaviour::DamagesWrites) {
+    async fn put(&self, key: String, request: &Request<Bytes>) -> Response<Bytes> {
+        let damages = self.is(Behaviour::DamagesWrites);
+        let replaces = self.objects.lock().contains_key(&key);
+        let Some(mut body) = receive(request, damages && replaces) else {
+            return error(400, "BadDigest", "");
+        };
+        if damages && !replaces {
             body = with_wrong_bit(&body);
         }
         self.objects.lock().insert(key, body);
@@ -237,6 +247,17 @@ fn range_of(request: &Request<Bytes>) -> Option<(usize, usize)> {
 
 pub(super) fn decode(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+/// The body of a PUT as it arrives, unless its `Content-MD5` differs.
+fn receive(request: &Request<Bytes>, is_damaged: bool) -> Option<Bytes> {
+    let body = match is_damaged {
+        true => with_wrong_bit(request.body()),
+        false => request.body().clone(),
+    };
+    let md5 = request.headers().get("content-md5");
+    md5.is_none_or(|it| *it == md5_base64(&body))
+        .then_some(body)
 }
 
 fn no_such_key() -> Response<Bytes> {

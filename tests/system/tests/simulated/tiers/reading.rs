@@ -8,7 +8,7 @@ use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_objects::history::ReplicaBody;
 use ringfort_rewrite::{RewriteAction, rewrite_version};
 use ringfort_tests::clients::document::Element;
-use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
+use ringfort_tests::whole::stores::tier_store::{LATE_PUT, with_wrong_bit};
 
 const SSE_C: [(&str, &str); 3] = [
     ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
@@ -201,6 +201,24 @@ fn a_body_that_does_not_read_back_is_not_swapped_in() {
         store.await_tier(&version, Some(TIER)).await;
         until("one object", async || store.remote.keys().len() == 1).await;
         store.check(&version).await;
+    });
+}
+
+#[test]
+fn a_damaged_attempt_that_lands_late_replaces_no_body() {
+    on_store(LONG_DAY_S, async |store| {
+        store.remote.behave(Behaviour::Flaky);
+        let mut versions = Vec::new();
+        for number in 0..80 {
+            versions.push(store.put(&format!("k{number}"), 100, &[IN_TIER]).await);
+        }
+        until("the uploads", async || store.remote.keys().len() >= 80).await;
+        store.remote.behave(Behaviour::Works);
+        pass_seconds(LATE_PUT.as_secs() + 1).await;
+        for version in &versions {
+            store.await_tier(version, Some(TIER)).await;
+            store.check(version).await;
+        }
     });
 }
 
