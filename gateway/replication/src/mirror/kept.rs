@@ -67,10 +67,15 @@ impl Replicator {
         let Some(surveyed) = self.survey(&name).await? else {
             return Ok(None);
         };
-        // The margin allows for the gateways' clocks. Nothing from before this term is an unsent change.
+        // The margin allows for the gateways' clocks.
         let arrived_ms = surveyed.info.arrived_before_ms;
         let arrived_ms = arrived_ms.map(|it| it.saturating_sub(MINUTE_MS));
-        let arrived_ms = arrived_ms.max(bucket.role.as_ref().map(|it| it.since_ms));
+        let since_ms = bucket.role.as_ref().map(|it| it.since_ms);
+        // Of what is older than this term, only replicas count: a write of this site may be an unsent change that was kept.
+        let has_arrived = move |version: &HistoryEntry| {
+            let at_ms = Some(version.position.time.ms());
+            at_ms < arrived_ms || (version.has_original_id && at_ms < since_ms)
+        };
         // The link reports a follower that does not answer. The time alone then decides.
         let link = &match surveyed.info.state {
             LinkState::Failing => None,
@@ -79,8 +84,10 @@ impl Replicator {
         let removable = self.select_versions(bucket, keys, |key, here| async move {
             let mut all: BTreeSet<Ballot> = here.iter().map(|it| it.position).collect();
             if here.iter().any(|it| it.object.is_some()) {
-                let mut positions = all.iter().copied();
-                let mut arrived = positions.rfind(|it| Some(it.time.ms()) < arrived_ms);
+                let mut arrived = here
+                    .iter()
+                    .rfind(|it| has_arrived(it))
+                    .map(|it| it.position);
                 if let Some(link) = link.as_ref().filter(|_| arrived.as_ref() != all.last()) {
                     arrived = arrived.max(link.look_up(&key, &here).await?.1);
                 }

@@ -86,6 +86,49 @@ fn the_rules_of_a_leader_that_is_cut_off_spare_what_the_follower_shows() {
 }
 
 #[test]
+fn the_leaders_rules_wait_for_a_kept_change_to_arrive() {
+    on_sites(false, async |here, there| {
+        let mut shared = Vec::new();
+        for key in ["deleted", "overwritten"] {
+            let id = here.send(&format!("PUT /bucket/{key}"), "shared").await;
+            shared.push(format!("{key}?versionId={id}"));
+        }
+        pair(&here, &there).await;
+        here.wire.cut();
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("PUT /bucket/overwritten", "unsent").await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        settle(&there).await;
+        here.wire.misbehave(|line| {
+            match line.contains("=ReplicateDeleteMarker") || line.contains("=ReplicateObject") {
+                true => Fate::Dropped,
+                false => Fate::Answered,
+            }
+        });
+        switch(&there, false).await.unwrap();
+        here.gateway().sites().sync(false).await.unwrap();
+        here.expire(OLDER_VERSIONS).await;
+        pass_seconds(20).await;
+        for version in &shared {
+            assert_eq!(here.read(version).await, "shared");
+        }
+
+        here.wire.mend();
+        here.act(LinkAction::Retry).await;
+        settle(&here).await;
+        pass_seconds(20).await;
+        assert_eq!(there.read("deleted").await, "NoSuchKey");
+        assert_eq!(there.read("overwritten").await, "unsent");
+        for version in &shared {
+            assert_eq!(here.read(version).await, "NoSuchVersion");
+        }
+    });
+}
+
+#[test]
 fn an_erasure_uncovers_the_same_version_at_a_follower_that_has_expired_it() {
     on_sites(false, async |here, there| {
         let good = here.send("PUT /bucket/key", "good").await;
