@@ -14,6 +14,8 @@ use ringfort_gateway::config::GatewayConfig;
 use ringfort_storage_node::repair::{GarbagePace, SweepPace};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// An address behind which a cluster runs, or none.
 pub(super) struct Site {
@@ -94,11 +96,12 @@ impl Site {
     }
 
     /// Restarts it as it was when the image was taken.
-    pub(super) fn restore(&self, image: MachineImage) -> Result<(), String> {
+    pub(super) async fn restore(&self, image: MachineImage) -> Result<(), String> {
+        self.of_cluster(|it| it.gateways.0[0].lock().crash())?;
+        // Unlike TCP, the simulated network would hand the dead gateway's last requests to the restored node.
+        sleep(Duration::from_millis(100)).await;
         self.of_cluster(|cluster| {
-            let mut gateway = cluster.gateways.0[0].lock();
-            gateway.crash();
-            gateway.start();
+            cluster.gateways.0[0].lock().start();
             cluster.machines[0].lock().restore(image)
         })?
     }

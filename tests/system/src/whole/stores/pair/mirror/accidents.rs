@@ -63,7 +63,7 @@ impl Mirror<'_> {
         let erased = self.erased.clone();
         self.check_follower().await?;
         self.note("the second site is rolled back");
-        self.pair.second.restore(image)?;
+        self.pair.second.restore(image).await?;
         self.causes.kept.extend(erased);
         (self.lacks, self.may_retry) = (lacks, true);
 
