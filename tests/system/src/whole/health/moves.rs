@@ -33,7 +33,10 @@ impl Stage<'_> {
                 others.for_each(|it| self.fill_disk(it, 76));
             }
             _ => {
-                let dead = self.another_machine(drained);
+                let mut dead = self.another_machine(drained);
+                while self.decides_alone(dead) {
+                    dead = self.another_machine(drained);
+                }
                 self.stop(dead);
             }
         }
@@ -104,6 +107,13 @@ impl Stage<'_> {
             }
             sleep(POLL_EVERY).await;
         }
+    }
+
+    /// A recovery can leave a control set of one node. No change can begin without it.
+    fn decides_alone(&self, machine: usize) -> bool {
+        let node = self.run.cluster.machines[machine].lock().id;
+        let layout = self.run.cluster.layout();
+        layout.is_some_and(|it| it.control_ids().0 == [node])
     }
 
     /// Whether a code spans all nodes, or a storage class may be bound to some.
