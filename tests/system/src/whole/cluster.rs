@@ -2,6 +2,7 @@
 
 use super::admin;
 use super::clock::SimulatedClock;
+use super::damage::Flip;
 use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
@@ -55,6 +56,8 @@ pub struct Cluster {
     pub has_late_garbage: AtomicBool,
     /// A lie that its checkers must see.
     pub lie: Option<Mutation>,
+    /// The bits that were flipped to lose a chunk.
+    pub(super) flips: Mutex<Vec<Flip>>,
     partitions: u32,
     level: Level,
     code: Option<Code>,
@@ -108,6 +111,7 @@ impl Cluster {
             client_clock: SimulatedClock::new(start),
             has_late_garbage: AtomicBool::new(false),
             lie,
+            flips: Mutex::default(),
             partitions: settings.partitions,
             level,
             code,

@@ -8,7 +8,10 @@ use super::rest::look;
 use crate::random::Random;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::salvage::{LogItem, LogReader};
+use ringfort_ring::id::DiskId;
 use std::fmt;
+use std::sync::Arc;
 
 /// Whose disk is damaged.
 #[derive(Debug, Default)]
@@ -55,6 +58,32 @@ impl Damage {
     /// Whether a machine's disk was damaged: then it may say that it is lost.
     pub(super) fn has_struck(&self, machine: usize) -> bool {
         self.struck == Some(machine)
+    }
+}
+
+/// Where a bit of a chunk was flipped.
+pub(super) struct Flip {
+    pub(super) disk: Option<DiskId>,
+    pub(super) file: String,
+    pub(super) offset: u64,
+}
+
+impl Flip {
+    /// Where the record with this bit begins, if it is on that disk.
+    pub(super) fn record_on(&self, disk: &SimulatedDisk) -> Option<u64> {
+        let log = LogReader::open(Arc::new(disk.clone())).ok()?;
+        let log = log.filter(|it| Some(it.ids().0) == self.disk)?;
+        let mut segments = log.segments().into_iter();
+        let segment = segments.find(|it| LogReader::file_name(*it) == self.file)?;
+        let mut starts = Vec::new();
+        let mut note = |item: LogItem| {
+            if let LogItem::Record(record) = item {
+                starts.push(record.location.position.offset);
+            }
+            true
+        };
+        log.scan(segment, &mut note).ok()?;
+        starts.into_iter().filter(|it| *it <= self.offset).max()
     }
 }
 

@@ -51,6 +51,7 @@ exemptions! {
     LossAtAnotherStore: NoFalseAlarm, Design, "a loss that is reported while a tier loses bodies may be real";
     UnknownAtOldLevel: ReportClears, Design, "below level 4, some checks keep no record, and their claims stay unknown";
     NowhereToMove: DrainEmpties, Design, "a move waits or is refused if no other node can take the data";
+    RottenRecordStays: ExtractMatches, Design, "the record in which a lost chunk's bit was flipped stays in the log after the chunk is back";
     ChangedDuringSearch: SearchMatches, Design, "a replica or an expiry has changed the bucket during the search";
 
     // Objects

@@ -1,13 +1,14 @@
 //! Runs `ringfort extract` on copies of the disks, and compares its files with what the cluster serves.
 
 use super::cluster::Cluster;
+use super::exemption::Exemption;
 use super::health::KEY_FILE_KEYS;
 use super::network::short;
 use crate::clients::inventory::Bodies;
 use ringfort_control::{file, keyring};
 use ringfort_engine::Engine;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_extract::report::{Line, Object, Status, Summary};
+use ringfort_extract::report::{Damage, Line, Object, Status, Summary};
 use ringfort_extract::{Event, ExtractOptions, Source, extract};
 use ringfort_kms::{OfflineKeys, SecretKey};
 use ringfort_ring::layout::DiskStanding;
@@ -20,6 +21,7 @@ pub struct Extraction {
     pub summary: Summary,
     /// Each version that has a body, with the bytes of its file.
     pub objects: Vec<(Object, Option<Vec<u8>>)>,
+    damage: Vec<Damage>,
 }
 
 /// What a power cut would leave of the disks in service.
@@ -55,6 +57,10 @@ pub fn all_keys(cluster: &Cluster) -> OfflineKeys {
     )
 }
 
+fn disk_name(number: usize) -> String {
+    format!("disk {number}")
+}
+
 /// Extracts everything from these disks.
 ///
 /// # Errors
@@ -73,11 +79,11 @@ pub async fn run(
         ..ExtractOptions::default()
     };
     let source = |(number, disk): (usize, &SimulatedDisk)| Source {
-        name: format!("disk {number}"),
+        name: disk_name(number),
         disk: Arc::new(disk.clone()),
     };
     let sources: Vec<_> = disks.iter().enumerate().map(source).collect();
-    let mut objects = Vec::new();
+    let (mut objects, mut damage) = (Vec::new(), Vec::new());
     let mut observe = |event: Event<'_>| match event {
         Event::Reported(Line::Object(object)) if object.status != Status::DeleteMarker => {
             let body = object
@@ -86,16 +92,23 @@ pub async fn run(
                 .and_then(|it| file::read(&options.to.join(it)).ok()?);
             objects.push((Object::clone(object), body));
         }
-        Event::Reported(line) => cluster
-            .world
-            .trace
-            .note("extract", &[], || format!("{line:?}")),
+        Event::Reported(line) => {
+            if let Line::Damage(place) = line {
+                damage.push(place.clone());
+            }
+            let trace = &cluster.world.trace;
+            trace.note("extract", &[], || format!("{line:?}"));
+        }
         Event::Scanning(_) | Event::Copying(_) => {}
     };
     let summary = extract(&sources, &options, keys, &mut observe)
         .await
         .map_err(|error| error.to_string())?;
-    Ok(Extraction { summary, objects })
+    Ok(Extraction {
+        summary,
+        objects,
+        damage,
+    })
 }
 
 impl Extraction {
@@ -126,15 +139,33 @@ impl Extraction {
     }
 }
 
+/// Whether this very record was made to rot. Nothing repairs an outdated record: see `docs/internals/design/disks.md`.
+fn was_flipped(cluster: &Cluster, disks: &[SimulatedDisk], place: &Damage) -> bool {
+    let number = (0..disks.len()).find(|it| disk_name(*it) == place.disk);
+    let (Some(number), Some(offset)) = (number, place.offset) else {
+        return false;
+    };
+    let flips = cluster.flips.lock();
+    let mut in_file = flips.iter().filter(|it| it.file == place.file);
+    in_file.any(|it| it.record_on(&disks[number]) == Some(offset))
+}
+
 /// The breaches on a cluster that nobody writes to. Only disks that were harmed may show damage.
 pub(super) async fn check(cluster: &Cluster, served: &Bodies, were_harmed: bool) -> Vec<String> {
-    let extraction = match run(cluster, &copy_disks(cluster), all_keys(cluster)).await {
+    let disks = copy_disks(cluster);
+    let extraction = match run(cluster, &disks, all_keys(cluster)).await {
         Ok(extraction) => extraction,
         Err(why) => return vec![why],
     };
     let (mut breaches, summary) = (extraction.differences(served), extraction.summary);
-    if summary.missing_partitions > 0 || (summary.damaged_places > 0 && !were_harmed) {
-        breaches.push(format!("it reports gaps: {summary:?}"));
+    let is_excused = |place: &Damage| {
+        were_harmed
+            || (was_flipped(cluster, &disks, place) && Exemption::RottenRecordStays.excuses())
+    };
+    let mut damage = extraction.damage;
+    damage.retain(|it| !is_excused(it));
+    if summary.missing_partitions > 0 || !damage.is_empty() {
+        breaches.push(format!("it reports gaps: {summary:?} {damage:?}"));
     }
     breaches
 }

@@ -6,6 +6,7 @@ use super::holdings::{self, Held, engine, fatal_set};
 use super::periods::{CLEARS_WITHIN, LOSS_SHOWS_WITHIN, READ_SHOWS_WITHIN};
 use super::stage::Stage;
 use crate::whole::cluster::Cluster;
+use crate::whole::damage::Flip;
 use crate::whole::network::{Life, OPERATOR};
 use crate::whole::rest::await_rest;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::message::GetStatus;
 use ringfort_engine::disk::Disk as _;
-use ringfort_engine::{ChunkFacts, Mutation};
+use ringfort_engine::{ChunkFacts, Engine, Mutation};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_types::id::ChunkId;
@@ -212,12 +213,15 @@ async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
 fn rot(cluster: &Cluster, piece: &Saved) {
     let machine = cluster.machines[piece.held.machine].lock();
     let (platter, data) = (&machine.disk.platter, &piece.data[..]);
+    let disk = Engine::id_in(&platter.copy_of_synced());
     let names = platter.list().unwrap_or_default();
     for name in names.iter().filter(|it| it.starts_with("segment-")) {
         let bytes = platter.bytes(name).unwrap_or_default();
         let places = bytes.windows(data.len()).enumerate();
         for (at, _) in places.filter(|(_, it)| it[0] == data[0] && *it == data) {
-            platter.flip_bit(name, (at + data.len() / 2) as u64, 0);
+            let (file, offset) = (name.clone(), (at + data.len() / 2) as u64);
+            platter.flip_bit(name, offset, 0);
+            cluster.flips.lock().push(Flip { disk, file, offset });
         }
     }
 }
