@@ -253,6 +253,11 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
+    // A change from below feature level 4 is unsent, so the copy's tags stay unknown until it has caught up.
+    let mut sent = plain.clone().filter_map(|it| it.labels);
+    if earlier.is_empty() && sent.any(|it| it != labels.digest()) {
+        return;
+    }
     let is_sent = plain.peek().is_some();
     if is_sent && plain.all(|it| it.labels == Some(labels.digest())) {
         earlier.clear();

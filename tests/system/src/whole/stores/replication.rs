@@ -22,7 +22,8 @@ use crate::whole::run::Report;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::replication::{
-    AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
+    AddReplication, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkProblem,
+    PostReplicationRule, RetryQueueQuery,
 };
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::level::Level;
@@ -245,6 +246,50 @@ impl Replication {
         Ok(())
     }
 
+    /// Deletes the copies of erased SSE-KMS versions that pause their keys (docs/internals/design/replication.md#other-stores).
+    async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<(), String> {
+        if self.rule.is_exact || run.settings.level >= Level(4) {
+            return Ok(());
+        }
+        let request = || GetRetryQueue {
+            bucket: link.bucket.clone(),
+            query: RetryQueueQuery {
+                target: link.destination(),
+                after: None,
+            },
+        };
+        let parked = Admins::of(run.cluster).insist(request).await?.keys;
+        for paused in parked
+            .iter()
+            .filter(|it| it.error.contains("so it is paused"))
+        {
+            let (key, mut there) = (paused.key.as_str(), self.there(&link.bucket)?);
+            let copies = there.contents().await?.remove(key).unwrap_or_default();
+            let newest = copies
+                .into_iter()
+                .rev()
+                .find_map(|it| Some((it.id, it.object?)));
+            let Some((id, copy)) = newest else {
+                continue;
+            };
+            let read = there.get(key, &[("versionId", id.as_str())]).await?;
+            if read.header("x-amz-server-side-encryption") != Some("aws:kms") {
+                continue;
+            }
+            let kept = here(run, &link.bucket).contents().await?.remove(key);
+            let mut kept = kept.into_iter().flatten().filter_map(|it| it.object);
+            if !kept.any(|it| it.digest == copy.digest && it.metadata == copy.metadata)
+                && Exemption::KmsCopyForgottenAtOldLevel.excuses()
+            {
+                if copy.has_hold {
+                    there.release_hold(key, Some(&id)).await?;
+                }
+                there.delete_version(key, &id).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the commands that `doctor` names for a bucket, but each only after a fault that calls for it. Any other problem stays.
     async fn follow_advice(
         &self,
@@ -270,6 +315,7 @@ impl Replication {
                 // This only shortens the link's own backoff.
                 LinkProblem::FailingKeys => {
                     self.release_deleted(run, bucket).await?;
+                    self.delete_forgotten(run, &link).await?;
                     LinkAction::Retry
                 }
                 LinkProblem::Faults if link.is_mending() => continue,

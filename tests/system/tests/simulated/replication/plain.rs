@@ -1,6 +1,8 @@
 //! To a store that speaks only S3.
 
 use super::*;
+use ringfort_ring::change::LayoutChange;
+use ringfort_ring::level::Level;
 
 #[test]
 fn the_copy_has_the_same_versions_in_the_same_order() {
@@ -111,6 +113,61 @@ fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
         assert_eq!(there.read("ours").await, "new");
         assert_eq!(there.read("theirs").await, "NoSuchKey");
     });
+}
+
+#[test]
+fn tags_that_change_before_and_after_the_level_is_raised_arrive() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        const TAG: &str = "PUT /bucket/key?tagging";
+        let tags = |value: &str| TAGS.replace("b c", value);
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "x").await;
+        here.send(TAG, &tags("sent")).await;
+        here.catch_up().await;
+        here.wire.cut();
+        here.send(TAG, &tags("before")).await;
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(10).await;
+        here.send(TAG, &tags("after")).await;
+        here.send(TAG, &tags("last")).await;
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.contents(&[]).await, here.contents(&[]).await);
+
+        // From now on, a client's tags stay.
+        there.send(TAG, &tags("theirs")).await;
+        here.send(TAG, &tags("ours")).await;
+        here.until(|it| it.parked_keys == 1).await;
+    });
+}
+
+#[test]
+fn only_below_level_4_an_erased_kms_version_pauses_its_key() {
+    for level in [3, 4] {
+        on_sites_with(Settings::calm_at(level), true, async move |here, there| {
+            here.replicate(rule()).await;
+            here.send("PUT /bucket/key", "old").await;
+            let kms = [("x-amz-server-side-encryption", "aws:kms")];
+            here.send_with("PUT /bucket/key", &kms, "erased").await;
+            here.catch_up().await;
+            assert_eq!(there.read("key").await, "erased");
+            let id = here.header("key", "x-amz-version-id").await;
+            here.send(&format!("DELETE /bucket/key?versionId={id}"), "")
+                .await;
+            here.send("PUT /bucket/key", "new").await;
+            if level == 3 {
+                here.until(|it| it.parked_keys == 1).await;
+                let id = there.header("key", "x-amz-version-id").await;
+                there
+                    .send(&format!("DELETE /bucket/key?versionId={id}"), "")
+                    .await;
+                here.act(LinkAction::Retry).await;
+            }
+            here.catch_up().await;
+            assert_eq!(there.read("key").await, "new");
+        });
+    }
 }
 
 #[test]
