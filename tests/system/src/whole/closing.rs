@@ -124,14 +124,6 @@ impl<'a> Closing<'a> {
         if let Ok(served) = &read {
             if let Some(source) = source.filter(|_| restarts) {
                 self.cluster.world.trace.begin("restore");
-                let is_refused = source == Source::PinnedFiles
-                    && self.has_rotten_record()
-                    && Exemption::RottenCopyNotPinned.excuses();
-                let source = if is_refused {
-                    Source::Snapshots
-                } else {
-                    source
-                };
                 let restored =
                     restore::check(self.cluster, self.clients, source, &mut inventory, served);
                 let restored = Box::pin(restored).await.map_err(|it| it.to_string());
@@ -150,15 +142,6 @@ impl<'a> Closing<'a> {
         let freed = self.delete_all(&mut inventory).await;
         report.check(Promise::SpaceReturns, freed);
         Ok(())
-    }
-
-    /// Whether a log still holds a record that was made to rot.
-    fn has_rotten_record(&self) -> bool {
-        let flips = self.cluster.flips.lock();
-        self.cluster.machines.iter().any(|machine| {
-            let copy = || machine.lock().disk.platter.copy_of_synced();
-            flips.iter().any(|it| it.record_on(&copy()).is_some())
-        })
     }
 
     /// The jump ages tombstones, but does not end the grace period for which a former member keeps the rows that they replaced.

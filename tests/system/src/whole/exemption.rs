@@ -52,7 +52,6 @@ exemptions! {
     UnknownAtOldLevel: ReportClears, Design, "below level 4, some checks keep no record, and their claims stay unknown";
     NowhereToMove: DrainEmpties, Design, "a move waits or is refused if no other node can take the data";
     RottenRecordStays: ExtractMatches, Design, "the record in which a lost chunk's bit was flipped stays in the log after the chunk is back";
-    RottenCopyNotPinned: Restores, Design, "a restore to a pin refuses a copy with a rotten record, so snapshots are restored instead";
     ChangedDuringSearch: SearchMatches, Design, "a replica or an expiry has changed the bucket during the search";
 
     // Objects
