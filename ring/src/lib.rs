@@ -13,6 +13,7 @@ pub mod code;
 pub mod control;
 pub mod hlc;
 pub mod id;
+pub mod invariant;
 pub mod layout;
 pub mod level;
 pub mod liveness;
