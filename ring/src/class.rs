@@ -8,7 +8,7 @@ use crate::assign;
 use crate::code::Code;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, LayoutError};
-use crate::level::{self, Level};
+use crate::level;
 use crate::piece::PieceId;
 use crate::placement;
 use crate::pool::{self, ChunkHome, PoolId};
@@ -17,9 +17,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
-
-/// The feature level from which a layout can define classes.
-pub const LEVEL: Level = Level(2);
 
 /// S3's name for the default class.
 pub const STANDARD: &str = "STANDARD";
@@ -306,7 +303,9 @@ impl Layout {
 
     /// Checks the invariants of the classes.
     pub(crate) fn check_classes(&self) -> Result<(), LayoutError> {
-        if !self.classes.is_empty() && (self.level < LEVEL || self.standard_partitions() == 0) {
+        if !self.classes.is_empty()
+            && (self.level < level::STORAGE_CLASSES || self.standard_partitions() == 0)
+        {
             return Err(
                 "storage classes need feature level 2 and at least one standard partition".into(),
             );
@@ -338,7 +337,11 @@ pub(crate) fn define(
     name: ClassName,
     rule: &ClassRule,
 ) -> Result<(), LayoutError> {
-    level::require("a storage class", LEVEL, Some(layout.level))?;
+    level::require(
+        "a storage class",
+        level::STORAGE_CLASSES,
+        Some(layout.level),
+    )?;
     let rule = ClassRule {
         replicas: rule.replicas,
         zones: known_zones(layout, &rule.zones)?,

@@ -7,7 +7,6 @@ use crate::class::{self, ClassName};
 use crate::code::Code;
 use crate::id::{Epoch, PartitionId};
 use crate::layout::{Layout, Member};
-use crate::level::Level;
 use crate::piece::{Piece, PieceId};
 use crate::quorum::majority;
 use crate::recover::is_given_up;
@@ -25,9 +24,6 @@ pub(crate) use check::{check, check_successor};
 pub(crate) use define::{retire, set_code};
 pub(crate) use fit::check_room;
 pub use remove::remove_empty;
-
-/// The feature level from which a layout can have pools.
-pub const LEVEL: Level = Level(3);
 
 /// A pool's number: its position in the layout's list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

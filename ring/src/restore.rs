@@ -3,14 +3,11 @@
 use crate::ballot::Ballot;
 use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::layout::{Layout, LayoutError, Member, Members};
-use crate::level::Level;
+use crate::level;
 use crate::quorum::{Replica, majority};
 use crate::recover::{Loss, Recovery, begins_empty, recover};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-
-/// The feature level of a restored cluster.
-pub const LEVEL: Level = Level(5);
 
 /// As the join epoch and the epoch of a read: whatever the disk holds, whether or not it votes.
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
@@ -41,7 +38,7 @@ pub fn restore(
 ) -> Result<Recovery, LayoutError> {
     let mut recovery = recover(layout, era, loss, control)?;
     let next = &mut recovery.layout;
-    next.level = next.level.max(LEVEL);
+    next.level = next.level.max(level::CLUSTER_RESTORE);
     next.disks.iter_mut().for_each(|disk| disk.boot = None);
     let is_left = |member: &Member| !loss.takes_disk(layout, member.disk);
     for (partition, row) in (0..).map(PartitionId).zip(&mut next.rows) {

@@ -3,11 +3,8 @@
 
 use crate::id::NodeId;
 use crate::layout::{Layout, LayoutError};
-use crate::level::{self, Level};
+use crate::level;
 use alloc::format;
-
-/// The feature level from which a layout can list revoked ids.
-pub const LEVEL: Level = Level(3);
 
 /// One MiB of ids.
 const REVOKED_MAX: usize = 65_536;
@@ -15,7 +12,11 @@ const REVOKED_MAX: usize = 65_536;
 /// The rules for the list, as part of [`Layout::check`].
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     if !layout.revoked.is_empty() {
-        level::require("revoking a certificate", LEVEL, Some(layout.level))?;
+        level::require(
+            "revoking a certificate",
+            level::CERTIFICATE_REVOCATION,
+            Some(layout.level),
+        )?;
     }
     if layout.revoked.len() > REVOKED_MAX {
         return Err(format!("at most {REVOKED_MAX} certificates can be revoked").into());
@@ -32,7 +33,7 @@ pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
 
 /// Revokes the certificate of a node that has left the tables, if the feature level allows it.
 pub(crate) fn note_removal(layout: &mut Layout, node: NodeId) {
-    if layout.level >= LEVEL {
+    if layout.level >= level::CERTIFICATE_REVOCATION {
         layout.revoked.insert(node);
     }
 }

@@ -17,7 +17,7 @@ use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::control::place;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
-use ringfort_ring::restore::LEVEL;
+use ringfort_ring::level;
 use ringfort_storage_node::folders::{Held, look_into};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -70,10 +70,11 @@ pub fn restore(
     let node = own_files::owner(data, &layout, disks.iter().zip(&copies))?;
     let is_server = restored::is_server(&homes, node);
     let is_alone = is_server && (layout.nodes.len() == 1 || !demo_disks.is_empty());
-    if is_alone && layout.level < LEVEL && !may_raise_level {
+    if is_alone && layout.level < level::CLUSTER_RESTORE && !may_raise_level {
         return Err(Failure::usage(format!(
             "a restore raises this store from feature level {} to {}, which older releases cannot run: add --raise-level",
-            layout.level, LEVEL
+            layout.level,
+            level::CLUSTER_RESTORE
         )));
     }
     if may_raise_level && !is_alone {

@@ -9,6 +9,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::apply;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::level;
 use ringfort_ring::plan::preview_in;
 use ringfort_ring::space::{DiskReport, Space};
 use ringfort_wire::blocking::spawn_blocking;
@@ -178,7 +179,7 @@ async fn survey_disks(
     let asked = answered.map(|status| async move {
         let node = status.node;
         let health = coordinator.ask_node(node, NodeHealthRequest {}).await;
-        let sizes = match layout.level >= PartitionSizesRequest::LEVEL {
+        let sizes = match layout.level >= level::PARTITION_SIZES {
             true => coordinator
                 .ask_node(node, PartitionSizesRequest {})
                 .await

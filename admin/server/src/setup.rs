@@ -6,12 +6,9 @@ use crate::error::ApiError;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
 use ringfort_admin_api::site::SiteRole;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_setup::{Author, PlanOptions, Setup, SetupError, Store};
 use serde_json::Value;
-
-/// Below this level, a release that refuses the field `operator` may have to start with the exported file.
-const EXPORTS_OPERATORS: Level = Level(5);
 
 pub(crate) async fn export(
     state: AdminState,
@@ -23,7 +20,7 @@ pub(crate) async fn export(
         caller.require(Right::Backup)?;
     }
     let mut snapshot = store(&state).read().await?;
-    if query.operator != Some(true) || state.catalog.level() < Some(EXPORTS_OPERATORS) {
+    if query.operator != Some(true) || state.catalog.level() < Some(level::EXPORTED_OPERATORS) {
         let accounts = snapshot.setup.accounts.values_mut();
         accounts
             .flat_map(|it| it.keys.values_mut())

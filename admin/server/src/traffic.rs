@@ -8,7 +8,7 @@ use ringfort_admin_api::endpoints;
 use ringfort_coordinator::{Coordinator, metrics};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_wire::message::{
     Call, ReadTrafficRequest, ReportTrafficRequest, TRAFFIC_INTERVAL_MS, TRAFFIC_INTERVALS,
     TrafficCounts, TrafficHistory,
@@ -19,8 +19,6 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use utoipa::ToSchema;
 
-/// From this feature level on, every gateway reports.
-const LEVEL: Level = Level(3);
 /// How long a report or a reply may take.
 const CALL_TIMEOUT_MS: u64 = 1_000;
 
@@ -121,7 +119,9 @@ async fn ask<C: Call + Clone>(
     nodes: fn(&Layout) -> Vec<NodeId>,
     request: C,
 ) -> Vec<C::Reply> {
-    let layout = coordinator.layout().filter(|layout| layout.level >= LEVEL);
+    let layout = coordinator
+        .layout()
+        .filter(|layout| layout.level >= level::TRAFFIC_REPORTS);
     let mut calls = Vec::new();
     for node in layout.as_deref().map(nodes).unwrap_or_default() {
         calls.push(timeout(

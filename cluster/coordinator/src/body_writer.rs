@@ -10,11 +10,11 @@ use bytes::{Bytes, BytesMut};
 use ringfort_md5::Md5;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
+use ringfort_ring::level;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_types::sealed;
 use ringfort_wire::task::boxed;
 use ringfort_wire::timeline::Timeline;
 use std::pin::pin;
@@ -72,7 +72,7 @@ impl Coordinator {
     #[must_use]
     pub fn may_seal(&self) -> bool {
         self.layout()
-            .is_some_and(|layout| layout.level >= sealed::LEVEL)
+            .is_some_and(|layout| layout.level >= level::SEALED_BODIES)
     }
 
     /// A random key for one write or upload.

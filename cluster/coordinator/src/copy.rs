@@ -5,11 +5,12 @@
 use super::{Body, Coordinator, ReadError, StoredBody, WriteError, metrics};
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use ringfort_ring::class::ClassName;
+use ringfort_ring::level;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::message::{LinkChunkRequest, LinkObstacle};
+use ringfort_wire::message::LinkObstacle;
 use ringfort_wire::task::boxed;
 use tokio::sync::Semaphore;
 
@@ -86,7 +87,7 @@ impl Coordinator {
     #[must_use]
     pub fn may_link(&self) -> bool {
         self.layout()
-            .is_some_and(|layout| layout.level >= LinkChunkRequest::LEVEL)
+            .is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
     }
 
     /// Whether a copy of a sealed chunk in the storage class `class` may be a link.

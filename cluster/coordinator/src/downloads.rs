@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use ringfort_ring::level;
 use ringfort_types::manifest::BodyOwner;
 use ringfort_wire::message::{HeldBodiesRequest, HoldBodiesRequest};
 use ringfort_wire::task::{boxed, spawn_boxed};
@@ -85,7 +86,7 @@ impl Coordinator {
     #[boxed]
     pub async fn held_bodies(&self, bodies: Vec<BodyOwner>) -> Vec<BodyOwner> {
         let layout = self.layout();
-        let Some(layout) = layout.filter(|it| it.level >= HoldBodiesRequest::LEVEL) else {
+        let Some(layout) = layout.filter(|it| it.level >= level::DOWNLOAD_HOLDS) else {
             return Vec::new();
         };
         let request = HeldBodiesRequest { bodies };
@@ -104,7 +105,7 @@ impl Coordinator {
     /// Waits for no answer, so that a silent node delays no renewal at the others.
     fn send_holds(&self, bodies: &[BodyOwner]) {
         let layout = self.layout();
-        let Some(layout) = layout.filter(|it| it.level >= HoldBodiesRequest::LEVEL) else {
+        let Some(layout) = layout.filter(|it| it.level >= level::DOWNLOAD_HOLDS) else {
             return;
         };
         let hold_ms = u32::try_from(self.delete_grace().as_millis()).unwrap_or(u32::MAX);

@@ -5,6 +5,7 @@ use crate::coded::read::piece_id;
 use crate::destination::code_of;
 use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_ring::level;
 use ringfort_ring::slots::Held;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkRef;
@@ -48,7 +49,7 @@ impl Coordinator {
         let (mut holders, needed) = (place.recipients(), code.map_or(1, |it| it.k()));
         holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
         // During a move, two members may hold the same fragment.
-        let can_ask = view.layout.level >= LocateRequest::LEVEL && !place.rule.is_joint();
+        let can_ask = view.layout.level >= level::RECORD_LOCATIONS && !place.rule.is_joint();
         let holders = holders.get(..needed).filter(|_| can_ask)?;
         let pieces = holders.iter().map(|(to, node)| {
             let piece = match code {

@@ -4,7 +4,7 @@ use crate::Coordinator;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
     Call, ReportTraceRequest, Severity, TracePage, TraceQuery, TraceTotals, TracedRequest,
@@ -155,7 +155,9 @@ impl Coordinator {
         &self,
         mut request: impl FnMut(NodeId) -> C,
     ) -> Vec<(NodeId, Option<C::Reply>)> {
-        let layout = self.layout().filter(|layout| layout.level >= Level(5));
+        let layout = self
+            .layout()
+            .filter(|layout| layout.level >= level::CLUSTER_TRACES);
         let mut calls = Vec::new();
         for node in layout.map(|it| it.control_ids().0).unwrap_or_default() {
             let call = timeout(Duration::from_secs(2), self.ask_node(node, request(node)));

@@ -8,7 +8,7 @@ use crate::frame::PayloadChecksums;
 use crate::message::{ReleasesReply, Role};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{Layout, NodeEntry, NodeStanding};
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -74,7 +74,7 @@ impl Release {
     /// Which checksums the frames to and from that release carry: all releases that support level 1 omit the same ones. Without
     /// TLS none is omitted, because nothing else would protect a partial chunk.
     pub(crate) fn sums(&self, is_unencrypted: bool) -> PayloadChecksums {
-        if self.can_do(Level(1)) && !is_unencrypted {
+        if self.can_do(level::SHORT_FRAME_CHECKSUMS) && !is_unencrypted {
             PayloadChecksums::Short
         } else {
             PayloadChecksums::All

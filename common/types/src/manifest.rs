@@ -12,10 +12,11 @@ use crate::form::{ExtensionTag, check_forms, check_version, version_of};
 use crate::history_gaps::HISTORY_GAPS_TAG;
 use crate::id::{BucketId, ChunkId, ObjectKey, OperationId, UploadId};
 use crate::locks::read_lock;
-use crate::sealed::{self, sealed_len};
+use crate::sealed::sealed_len;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::level;
 use ringfort_ring::register::operations::RecentOperations;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -157,7 +158,7 @@ pub struct ChunkRef {
     pub id: ChunkId,
     /// Its stored length in bytes, 1 to [`ChunkRef::MAX_BYTES`].
     pub len: u32,
-    /// BLAKE3 of its bytes or, if it is sealed, a [`sealed::ChunkSeal`].
+    /// BLAKE3 of its bytes or, if it is sealed, a [`crate::sealed::ChunkSeal`].
     pub digest: [u8; 32],
 }
 
@@ -342,7 +343,7 @@ fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     // Room for most values, so that the vector does not grow byte by byte.
     let mut bytes = Vec::with_capacity(384);
     let least = if value.is_sealed() {
-        sealed::LEVEL.0 + 1
+        level::SEALED_BODIES.0 + 1
     } else {
         1
     };

@@ -10,11 +10,8 @@
 //! Only the last frame may be short. The plain length is little-endian.
 
 use crate::manifest::ChunkRef;
-use ringfort_ring::level::Level;
 use std::ops::Range;
 
-/// The feature level from which bodies are sealed.
-pub const LEVEL: Level = Level(3);
 /// Plaintext in a full frame.
 pub const FRAME_BYTES: u32 = 64 * 1024;
 /// The tag that ends each frame.

@@ -7,7 +7,7 @@ use crate::model::bucket::{BucketRole, RoleState, Term};
 use crate::paired_bucket::{LEADER_LOCK, SITE_REMOTE};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
@@ -141,7 +141,7 @@ impl Catalog {
             let role = decide(&current);
             let mut next = raising(record);
             next.extensions.set(ROLE, role.as_ref());
-            let has_grace = self.level() >= Some(Level(5))
+            let has_grace = self.level() >= Some(level::SWITCH_GRACE_PERIOD)
                 && current.role_state() == Some(RoleState::HandingOver);
             let handed_over = role
                 .as_ref()

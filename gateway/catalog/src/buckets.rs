@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::level::{self, Level, LevelTooLow};
+use ringfort_ring::level::{self, LevelTooLow};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::settings::BucketSettings;
 use ringfort_types::catalog::first_generation;
@@ -100,7 +100,11 @@ impl Catalog {
     /// The cluster's feature level is too low, or not known yet.
     pub fn check_name_level(&self, name: &BucketName) -> Result<(), LevelTooLow> {
         match name.is_reserved_by_aws() {
-            true => level::require("a bucket name that AWS reserves", Level(4), self.level()),
+            true => level::require(
+                "a bucket name that AWS reserves",
+                level::RESERVED_BUCKET_NAMES,
+                self.level(),
+            ),
             false => Ok(()),
         }
     }

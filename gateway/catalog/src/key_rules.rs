@@ -4,7 +4,7 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::model::key::{KeyTerms, NewKey, ROOT_ACCOUNT};
 use super::record::KeyRecord;
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 
 /// The maximum length of a name or an account.
@@ -15,9 +15,8 @@ const ID_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 /// 64 characters: six bits each. None needs escaping in a shell, a URL or a file.
 const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Characters of e-mail addresses. Below [`ADDRESS_IDS`], some gateway may not find a key whose id has one.
+/// Characters of e-mail addresses. Below [`level::EMAIL_KEY_IDS`], some gateway may not find a key whose id has one.
 const ADDRESS_CHARS: [char; 2] = ['@', '+'];
-const ADDRESS_IDS: Level = Level(3);
 
 impl Catalog {
     /// Generates a secret key.
@@ -46,7 +45,11 @@ impl Catalog {
         if id.contains(ADDRESS_CHARS)
             && let current @ Some(_) = self.level()
         {
-            level::require("an access key id with @ or +", ADDRESS_IDS, current)?;
+            level::require(
+                "an access key id with @ or +",
+                level::EMAIL_KEY_IDS,
+                current,
+            )?;
         }
         check_secret(&secret)?;
         check_buckets(spec.buckets.as_deref())?;

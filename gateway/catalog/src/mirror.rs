@@ -13,7 +13,7 @@ use crate::registers::PreparedWrite;
 use crate::{Bucket, Catalog, CatalogError, SHARDS_MAX, access_keys, quota};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::BUCKET_PREFIX;
@@ -240,7 +240,7 @@ impl Catalog {
         bucket: &Bucket,
         encoded: Option<Vec<u8>>,
     ) -> Result<(), CatalogError> {
-        let encoded = encoded.filter(|_| self.level() >= Some(Level(5)));
+        let encoded = encoded.filter(|_| self.level() >= Some(level::REFUSED_SETTINGS));
         self.set_setting(bucket, REFUSED, encoded).await
     }
 

@@ -5,7 +5,7 @@ use crate::bucket_register::raising;
 use crate::record::{Stored, StoredValue};
 use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError, SnapshotSchedule};
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level;
 use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
@@ -74,7 +74,7 @@ impl Catalog {
     /// If the register could not be read.
     #[boxed]
     pub async fn site_schedule(&self) -> Result<Option<SnapshotSchedule>, CatalogError> {
-        match self.level() < Some(Level(5)) {
+        match self.level() < Some(level::SITE_SCHEDULES) {
             true => Ok(None),
             false => self.replication_record(SITE_SCHEDULE).await,
         }
@@ -90,7 +90,7 @@ impl Catalog {
         new: Option<SnapshotSchedule>,
     ) -> Result<(), CatalogError> {
         if new.is_some() {
-            level::require("a site's schedule", Level(5), self.level())?;
+            level::require("a site's schedule", level::SITE_SCHEDULES, self.level())?;
         }
         let set = |slot: &mut Option<SnapshotSchedule>| *slot = new;
         self.update_replication_record(SITE_SCHEDULE, set).await

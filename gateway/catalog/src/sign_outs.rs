@@ -3,13 +3,12 @@
 use crate::record::{Record, records};
 use crate::registers::{Register, Update};
 use crate::{Catalog, CatalogError};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_types::extensions::Extensions;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const PREFIX: &str = "sign-out/";
-const LEVEL: Level = Level(3);
 const SESSIONS_MAX: usize = 64;
 
 /// A session's expiry, in milliseconds since 1970, and its random id.
@@ -54,7 +53,7 @@ impl Catalog {
         if self
             .coordinator
             .layout()
-            .is_none_or(|layout| layout.level < LEVEL)
+            .is_none_or(|layout| layout.level < level::SIGN_OUTS)
         {
             return Ok(());
         }

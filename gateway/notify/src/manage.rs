@@ -12,7 +12,7 @@ use ringfort_catalog::{
     StuckEvent,
 };
 use ringfort_feed::Feeds;
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level;
 use ringfort_s3::notification::{SUBSCRIPTION_KIND, target_arn};
 use ringfort_targets::SigningKey;
 use ringfort_wire::task::boxed;
@@ -21,8 +21,6 @@ use std::time::Duration;
 
 /// Shorter than a command waits for an answer.
 const SEARCH_MAX: Duration = Duration::from_secs(20);
-/// Earlier releases refuse a definition with a format, or without a test.
-const DIALECTS: Level = Level(4);
 const SIGNING_KEY_BYTES: usize = 32;
 
 impl DefinitionKind for Notifier {
@@ -132,13 +130,13 @@ impl Notifier {
             (None, Some((_, Ok(old)))) => old.0.format.unwrap_or_default(),
             // Its old definition is lost, so only the operator knows.
             (None, Some((_, Err(_)))) => MessageFormat::Aws,
-            (None, None) if current >= Some(DIALECTS) => MessageFormat::Auto,
+            (None, None) if current >= Some(level::EVENT_DIALECTS) => MessageFormat::Auto,
             (None, None) => MessageFormat::Aws,
         };
         definition.format = Some(format).filter(|it| *it != MessageFormat::Aws);
         if definition.format.is_some() || definition.skip_test {
             let feature = "a target with --format minio, --format auto or --skip-test";
-            level::require(feature, DIALECTS, current).map_err(CatalogError::from)?;
+            level::require(feature, level::EVENT_DIALECTS, current).map_err(CatalogError::from)?;
         }
         Ok(format)
     }

@@ -18,14 +18,11 @@ use ringfort_catalog::{
 use ringfort_notify::StoredTarget;
 use ringfort_policy::{Policy, PrincipalName};
 use ringfort_replication::{SITE_REMOTE, StoredRemote};
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level;
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// From this level on, a cluster can store all that a set-up declares.
-const SETUP_LEVEL: Level = Level(3);
 
 /// A store's set-up, with its secrets. It is read item by item, so it is no single moment's.
 #[derive(Default)]
@@ -63,7 +60,7 @@ impl Store {
     #[boxed]
     pub async fn read(&self) -> Result<Snapshot, SetupError> {
         let catalog = &self.catalog;
-        level::require("a set-up file", SETUP_LEVEL, catalog.level())
+        level::require("a set-up file", level::SETUP_FILES, catalog.level())
             .map_err(CatalogError::from)?;
         let mut reader = Reader::default();
         for name in catalog.kms().key_names().await? {

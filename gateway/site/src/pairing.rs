@@ -3,7 +3,7 @@
 use crate::inventory::{BUCKET, State, bucket_of};
 use crate::job::Task;
 use crate::protocol::{Purpose, remote_of};
-use crate::record::{LEVEL, Pair, Pairing};
+use crate::record::{Pair, Pairing};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{
@@ -210,8 +210,12 @@ impl Sites {
     }
 
     fn require_level(&self) -> Result<(), SiteError> {
-        level::require("pairing two sites", LEVEL, self.catalog.level())
-            .map_err(|why| CatalogError::from(why).into())
+        level::require(
+            "pairing two sites",
+            level::PAIRED_SITES,
+            self.catalog.level(),
+        )
+        .map_err(|why| CatalogError::from(why).into())
     }
 
     fn check_options(&self, pair: &Pair) -> Result<(), SiteError> {

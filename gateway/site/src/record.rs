@@ -8,12 +8,10 @@ use ringfort_catalog::CatalogError;
 use ringfort_jobs::Lease;
 use ringfort_kms::{Fingerprint, SecretKey};
 use ringfort_ring::id::Era;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Below this level, some gateway may not know the other site's key, or may send objects without the gate.
-pub(crate) const LEVEL: Level = Level(4);
 const PAIRING: &str = "site/pairing";
 const LEDGER: &str = "site/ledger";
 pub(crate) const UNPAIRED: &str =
@@ -230,7 +228,7 @@ impl Sites {
     }
 
     pub(crate) async fn pairing(&self) -> Result<Option<Pairing>, CatalogError> {
-        if self.catalog.level() < Some(LEVEL) {
+        if self.catalog.level() < Some(level::PAIRED_SITES) {
             return Ok(None);
         }
         let mut found: Option<Pairing> = self.catalog.replication_record(PAIRING).await?;

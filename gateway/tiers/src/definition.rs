@@ -13,12 +13,10 @@ use ringfort_catalog::{
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 
 const PREFIX_BYTES_MAX: usize = 512;
-/// From this level on, every gateway can delete the versions of a body.
-const PURGE_LEVEL: Level = Level(5);
 
 impl DefinitionKind for Tiers {
     type Definition = TierDefinition;
@@ -100,7 +98,9 @@ impl Tiers {
     }
 
     fn can_purge(&self) -> bool {
-        self.catalog.level().is_some_and(|it| it >= PURGE_LEVEL)
+        self.catalog
+            .level()
+            .is_some_and(|it| it >= level::TIER_VERSION_DELETES)
     }
 
     async fn has_bodies(&self, name: &str) -> Result<bool, CatalogError> {

@@ -7,6 +7,7 @@ use crate::change::{Change, Drained, LayoutChange, UNCHANGED, apply};
 use crate::control::check_successor;
 use crate::id::{ClusterId, DiskId, Era, NodeId};
 use crate::layout::NodeStanding;
+use crate::level::Level;
 use crate::plan::{preview, standing};
 use crate::recover::{Fate, Loss, recover};
 use crate::topology::{DiskSpec, NodeSpec, Topology};

@@ -5,9 +5,8 @@
 //! encoding is unchanged, and refuses all others, wherever they come from.
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
-use crate::class;
 use crate::id::{ClusterId, Epoch, Era};
-use crate::level::Level;
+use crate::level::{self, Level};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
@@ -88,7 +87,7 @@ impl Serialize for Layout {
             (fields, &self.classes, &self.revoked, &self.pools).serialize(serializer)
         } else if has_revoked {
             (fields, &self.classes, &self.revoked).serialize(serializer)
-        } else if self.level >= class::LEVEL {
+        } else if self.level >= level::STORAGE_CLASSES {
             (fields, &self.classes).serialize(serializer)
         } else {
             fields.serialize(serializer)
@@ -114,7 +113,7 @@ impl<'de> Visitor<'de> for LayoutVisitor {
         let has_revoked = fields.flags & HAS_REVOKED != 0;
         let has_pools = fields.flags & HAS_POOLS != 0;
         let mut layout = Layout::from(fields);
-        if has_revoked || has_pools || layout.level >= class::LEVEL {
+        if has_revoked || has_pools || layout.level >= level::STORAGE_CLASSES {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
         }
         if has_revoked || has_pools {

@@ -1,8 +1,9 @@
 //! The invariants of pools, within a layout and from one version to the next.
 
-use super::{LEVEL, Pool, PoolState};
+use super::{Pool, PoolState};
 use crate::id::DiskId;
 use crate::layout::{Layout, LayoutError, Member, Row};
+use crate::level;
 use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::vec::Vec;
@@ -11,7 +12,7 @@ use alloc::vec::Vec;
 /// one current pool, and that each row has one member for each slot.
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     let mut end = layout.standard_partitions();
-    if !layout.pools.is_empty() && (layout.level < LEVEL || end == 0) {
+    if !layout.pools.is_empty() && (layout.level < level::ERASURE_CODES || end == 0) {
         return Err("pools need feature level 3 and at least one standard partition".into());
     }
     let mut classes = layout.class_starts().peekable();

@@ -1,6 +1,6 @@
 //! Points a storage class to a pool, or back to replicas.
 
-use super::{LEVEL, Pool, PoolId, PoolState, fit};
+use super::{Pool, PoolId, PoolState, fit};
 use crate::assign;
 use crate::class::{self, ClassName};
 use crate::code::Code;
@@ -55,7 +55,7 @@ pub(crate) fn set_code(
         }
         return Err("zones apply only together with a code".into());
     };
-    level::require("an erasure code", LEVEL, Some(layout.level))?;
+    level::require("an erasure code", level::ERASURE_CODES, Some(layout.level))?;
     let zones = class::known_zones(layout, zones)?;
     let is_same =
         |pool: &Pool| (pool.class, pool.code, pool.state) == (class, code, PoolState::Retired);

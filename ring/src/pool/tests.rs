@@ -9,6 +9,7 @@ use crate::class::ClassRule;
 use crate::control::check_successor;
 use crate::id::{ClusterId, DiskId, Era, NodeId};
 use crate::layout::{DiskEntry, Members, NodeEntry, NodeStanding};
+use crate::level::Level;
 use crate::recover::{Fate, Loss, recover};
 use crate::topology::{DiskSpec, NodeSpec, Topology};
 use alloc::string::ToString;

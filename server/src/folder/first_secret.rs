@@ -13,7 +13,7 @@ use ringfort_catalog::{AccessKey, Catalog, KeyTerms};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
@@ -30,8 +30,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const READ_EVERY: Duration = Duration::from_secs(30);
 /// How long a start waits for the environment's secret to take effect.
 const COMPARED_WITHIN: Duration = Duration::from_secs(5);
-/// Below this level, the store may go back to a release that starts only if the file matches the environment.
-const FILE_MAY_DIFFER: Level = Level(5);
 
 /// What a process knows about the first key.
 #[derive(Clone)]
@@ -166,7 +164,7 @@ impl FirstSecret {
                 return false;
             }
         };
-        let must_stay = catalog.level() < Some(FILE_MAY_DIFFER)
+        let must_stay = catalog.level() < Some(level::INDEPENDENT_ROOT_KEY_FILE)
             && self
                 .given
                 .as_ref()

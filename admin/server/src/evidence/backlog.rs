@@ -5,6 +5,7 @@ use ringfort_admin_api::redundancy::{DiskBacklogState, RepairProgress};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level;
 use ringfort_wire::message::{BacklogReply, BacklogRequest};
 
 /// The answers of the nodes that give one.
@@ -12,7 +13,7 @@ pub(crate) struct Backlogs(Vec<(NodeId, BacklogReply)>);
 
 impl Backlogs {
     pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Self {
-        if layout.level < BacklogRequest::LEVEL {
+        if layout.level < level::BACKLOG_REPORTS {
             return Self(Vec::new());
         }
         let replies = coordinator.ask_all_nodes(&BacklogRequest {}).await;

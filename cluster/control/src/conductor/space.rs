@@ -5,6 +5,7 @@ use super::ASK_WITHIN;
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level;
 use ringfort_ring::space::{DiskReport, Space};
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{
@@ -56,7 +57,7 @@ async fn ask_node(
     transport: &dyn Transport,
 ) -> Option<Vec<(DiskId, DiskReport)>> {
     let sizes = async {
-        if layout.level < PartitionSizesRequest::LEVEL {
+        if layout.level < level::PARTITION_SIZES {
             return None;
         }
         ask(transport, node, PartitionSizesRequest {}).await

@@ -6,9 +6,10 @@ use crate::recovery::AcceptedRecovery;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::level;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{Deciders, Fate, Loss, recover, suggest_control};
-use ringfort_ring::restore::{LEVEL, earliest_era, is_restored, restore};
+use ringfort_ring::restore::{earliest_era, is_restored, restore};
 use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
@@ -64,9 +65,10 @@ impl Recoverer {
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
             obstacles.extend(unready(&base, &loss, &copies));
-            if base.level < LEVEL && !wanted.raises_level {
+            let needed = level::CLUSTER_RESTORE;
+            if base.level < needed && !wanted.raises_level {
                 obstacles.push(format!(
-                    "a restore needs feature level {LEVEL}, which older releases cannot read: agree with `ringfort \
+                    "a restore needs feature level {needed}, which older releases cannot read: agree with `ringfort \
                      unsafe-recover --restored --raise-level`"
                 ));
             }

@@ -9,7 +9,7 @@ use super::{EXAMINE_LIMIT, PageSize};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::{DiskId, NodeId, Shard};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_wire::error::CallError;
@@ -21,8 +21,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// The feature level at which every process can compare a listing.
-const COMPARE_LEVEL: Level = Level(1);
 /// How many lone rows of a sparse page are read one by one. If there are more, asking for all rows is cheaper.
 const LONE_ROWS_MAX: usize = 256;
 
@@ -96,7 +94,7 @@ impl Coordinator {
             let merged = merge(&mut pages, query, bucket);
             Ok((merged, pages))
         };
-        if view.layout.level < COMPARE_LEVEL {
+        if view.layout.level < level::COMPARED_LISTINGS {
             return of_all.await;
         }
         let mut compared = Box::pin(self.compared_page(bucket, query, list, size, &shards));

@@ -4,14 +4,11 @@ use super::super::Coordinator;
 use super::super::view::Place;
 use super::ask::claims_by_disk;
 use ringfort_ring::id::{NodeId, Shard};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_wire::message::ShardClaim;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-
-/// The feature level from which one request covers several disks. Earlier releases can end a page between two disks' rows of a key.
-const SEVERAL_DISKS_LEVEL: Level = Level(3);
 
 /// What is asked of one or more disks of a node. In a [`Plan`], it has at most one replica of each shard.
 #[derive(Clone, Debug)]
@@ -57,7 +54,7 @@ impl Coordinator {
         let count = u64::try_from(disks.len()).unwrap_or(1).max(1);
         let first = self.environment().random_below(count);
         disks.rotate_left(usize::try_from(first).unwrap_or(0));
-        if shards.first()?.1.view.layout.level >= SEVERAL_DISKS_LEVEL {
+        if shards.first()?.1.view.layout.level >= level::MULTI_DISK_LISTINGS {
             disks = by_node(disks);
         }
         plan(&rules, &disks)

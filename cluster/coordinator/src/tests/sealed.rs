@@ -2,9 +2,9 @@
 
 use super::*;
 use futures_util::TryStreamExt as _;
+use ringfort_ring::level;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::PartSummary;
-use ringfort_types::sealed::LEVEL;
 use std::ops::Range;
 
 const FRAME: usize = 64 << 10;
@@ -21,7 +21,7 @@ fn rig(chunk_bytes: usize) -> Rig {
         "older releases may still run"
     );
     let layout = RingLayout {
-        level: LEVEL,
+        level: level::SEALED_BODIES,
         ..crate::fake::layout()
     };
     rig.layout.send_replace(Some(Arc::new(layout)));

@@ -1,17 +1,11 @@
 //! What a node has left to repair, and for how long that has not advanced. Durations come from a monotonic clock.
 
 use ringfort_ring::id::{DiskId, Epoch, PartitionId};
-use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 
 /// What has this node left to repair?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BacklogRequest {}
-
-impl BacklogRequest {
-    /// The feature level from which it may be sent.
-    pub const LEVEL: Level = Level(4);
-}
 
 /// The answer to a Backlog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,6 @@
 //! Pins, which make a running node's disks safe to copy.
 
 use ringfort_ring::id::DiskId;
-use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 
 /// What to do with the pins of a node's disks.
@@ -20,11 +19,6 @@ pub enum PinRequest {
     Release,
     /// Compact disks with little room for a moment. One that has more to do reports an error.
     MakeRoom,
-}
-
-impl PinRequest {
-    /// The feature level from which it may be sent.
-    pub const LEVEL: Level = Level(5);
 }
 
 /// The answer to a Pin.

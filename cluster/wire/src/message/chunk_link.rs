@@ -1,7 +1,6 @@
 //! Storing a chunk without its bytes, as a link to an equal chunk on the same disk.
 
 use ringfort_ring::id::{Epoch, PartitionId};
-use ringfort_ring::level::Level;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
 use ringfort_types::id::ChunkId;
@@ -23,11 +22,6 @@ pub struct LinkChunkRequest {
     pub id: ChunkId,
     /// Who owns the new chunk.
     pub owner: ChunkOwner,
-}
-
-impl LinkChunkRequest {
-    /// The feature level from which it may be sent.
-    pub const LEVEL: Level = Level(4);
 }
 
 /// The answer to a LinkChunk. A full disk answers with the same error as to a StoreChunk.
@@ -52,7 +46,7 @@ pub enum LinkObstacle {
     Damaged,
     /// Compaction is moving the source. That ends soon.
     Compacting,
-    /// The node does not know yet that the cluster has reached [`LinkChunkRequest::LEVEL`].
+    /// The node does not know yet that the cluster has reached [`ringfort_ring::level::CHUNK_LINKS`].
     Level,
 }
 

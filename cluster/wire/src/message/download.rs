@@ -1,7 +1,6 @@
 //! The bodies that clients are downloading. Nodes postpone the deletion of their chunks
 //! (docs/internals/design/garbage.md).
 
-use ringfort_ring::level::Level;
 use ringfort_types::manifest::BodyOwner;
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +11,6 @@ pub struct HoldBodiesRequest {
     pub hold_ms: u32,
     /// The owners of their chunks. A body in a tier goes by the upload in its name.
     pub bodies: Vec<BodyOwner>,
-}
-
-impl HoldBodiesRequest {
-    /// The feature level from which it and [`HeldBodiesRequest`] may be sent.
-    pub const LEVEL: Level = Level(4);
 }
 
 /// The answer to a HoldBodies.

@@ -3,18 +3,12 @@
 use super::{NodeHealthReply, NodeStatusReply};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
 use ringfort_ring::space::{DiskReport, DiskSpace};
 use serde::{Deserialize, Serialize};
 
 /// How many bytes does each partition take on this node's disks?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionSizesRequest {}
-
-impl PartitionSizesRequest {
-    /// The feature level from which it may be sent.
-    pub const LEVEL: Level = Level(4);
-}
 
 /// The answer to a PartitionSizes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

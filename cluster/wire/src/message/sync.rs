@@ -8,7 +8,6 @@ use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
-use ringfort_ring::level::Level;
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 use serde::{Deserialize, Serialize};
@@ -86,11 +85,6 @@ pub struct LocateRequest {
     pub disk: DiskId,
     /// The records.
     pub records: Vec<RecordName>,
-}
-
-impl LocateRequest {
-    /// The feature level at which every node knows this request.
-    pub const LEVEL: Level = Level(5);
 }
 
 /// Names a record of a disk's log.

@@ -3,17 +3,16 @@
 use super::rules::is_name_char;
 use crate::{Catalog, CatalogError};
 use ringfort_policy::Policy;
-use ringfort_ring::level::{self, Level};
-
-/// From this level on, every gateway reads the extended policy syntax and the policies in a session token's second part.
-const EXTENDED_POLICIES: Level = Level(3);
-/// From this level on, every gateway manages policies whose names IAM would refuse.
-const WIDE_POLICY_NAMES: Level = Level(5);
+use ringfort_ring::level;
 
 impl Catalog {
     /// Refuses `what` unless every gateway supports extended policies.
     pub fn require_extended_policies(&self, what: &str) -> Result<(), CatalogError> {
-        Ok(level::require(what, EXTENDED_POLICIES, self.level())?)
+        Ok(level::require(
+            what,
+            level::EXTENDED_POLICIES,
+            self.level(),
+        )?)
     }
 
     /// Refuses a managed policy's name that needs a higher feature level.
@@ -22,7 +21,11 @@ impl Catalog {
             return Ok(());
         }
         let what = "a policy name with characters other than letters, digits and _+=,.@-";
-        Ok(level::require(what, WIDE_POLICY_NAMES, self.level())?)
+        Ok(level::require(
+            what,
+            level::WIDE_POLICY_NAMES,
+            self.level(),
+        )?)
     }
 
     /// Refuses a policy that needs a higher feature level.

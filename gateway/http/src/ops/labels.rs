@@ -44,7 +44,7 @@ impl RequestContext {
     /// Refuses checksums until the cluster can store them.
     pub(super) fn check_checksums(&self) -> Result<(), S3Error> {
         match newer_algorithm(self.headers()) {
-            Some(header) => self.require_level(Level(1), header),
+            Some(header) => self.require_level(level::NEWER_CHECKSUMS, header),
             None => Ok(()),
         }
     }

@@ -5,12 +5,11 @@ use super::DamageLog;
 use super::record::{DamageRecord, OPEN};
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::WriteError;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_wire::task::boxed;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
-const LEVEL: Level = Level(4);
 /// How many records a process keeps in memory, in at most 20 MB.
 const UNSAVED_MAX: usize = 10_000;
 /// How many records a process adds to full disks. Deletions need their reserve.
@@ -20,7 +19,7 @@ impl DamageLog {
     /// Whether the cluster may store the log.
     pub(super) fn is_durable(&self) -> bool {
         let layout = self.coordinator().layout();
-        layout.is_some_and(|layout| layout.level >= LEVEL)
+        layout.is_some_and(|layout| layout.level >= level::DURABLE_DAMAGE_LOG)
     }
 
     #[boxed]
@@ -45,7 +44,8 @@ impl DamageLog {
             has_room
         };
         if !self.is_durable() {
-            let why = || format!("the damage log holds {UNSAVED_MAX} records below level {LEVEL}");
+            let needed = level::DURABLE_DAMAGE_LOG;
+            let why = || format!("the damage log holds {UNSAVED_MAX} records below level {needed}");
             return is_kept
                 .then_some(())
                 .ok_or_else(|| CatalogError::Invalid(why()));

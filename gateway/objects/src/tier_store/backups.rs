@@ -5,7 +5,7 @@
 
 use super::TierStores;
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const PREFIX: &str = "renamed/";
-const LEVEL: Level = Level(4);
 const PAGE: usize = 1_000;
 
 /// At `renamed/BUCKET/TIER`.
@@ -155,7 +154,7 @@ impl TierStores {
 
     fn records_renames(&self) -> bool {
         let layout = self.coordinator().layout();
-        layout.is_some_and(|it| it.level >= LEVEL)
+        layout.is_some_and(|it| it.level >= level::TIER_RENAME_RECORDS)
     }
 }
 

@@ -17,13 +17,11 @@ use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkState};
 use ringfort_jobs::Step;
 use ringfort_objects::history::KeyHistory;
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The feature level from which checks have a register.
-const RECORDED_FROM: Level = Level(4);
 /// How many versions a check compares. It is one page, unless a test has made pages smaller.
 const SAMPLED_VERSIONS: usize = 1_000;
 /// How long a check waits for the events that may explain a difference, and how often it asks.
@@ -324,7 +322,7 @@ impl Replicator {
 
     pub(crate) fn records_checks(&self) -> bool {
         let layout = self.catalog.coordinator().layout();
-        layout.is_some_and(|it| it.level >= RECORDED_FROM)
+        layout.is_some_and(|it| it.level >= level::RECORDED_COPY_CHECKS)
     }
 
     pub(crate) async fn check_record(
@@ -367,7 +365,7 @@ impl Replicator {
             .await?)
     }
 
-    /// Below [`RECORDED_FROM`], each process has its own record. One that runs no checks forgets it.
+    /// Below [`level::RECORDED_COPY_CHECKS`], each process has its own record. One that runs no checks forgets it.
     fn with_unrecorded<R>(&self, name: &LinkName, change: impl FnOnce(&mut CheckRecord) -> R) -> R {
         let mut records = self.unrecorded.lock();
         records.retain(|_, (changed, _)| changed.elapsed() < self.check_every * 2);

@@ -11,14 +11,13 @@ use crate::state::record::{LinkName, hash_of};
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::{Catalog, CatalogError};
-use ringfort_ring::level::Level;
+use ringfort_ring::level;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-const LEVEL: Level = Level(4);
 /// With more keys, a pass waits, so that it leaves room for events.
 const CROWDED_KEYS: usize = 1_000;
 /// With more, a run sends even a large key itself.
@@ -181,7 +180,9 @@ pub(crate) struct TransferQueue<'a> {
 impl Replicator {
     /// Whether the feature level lets links send keys in the background.
     pub(crate) fn has_background(&self) -> bool {
-        self.catalog.level().is_some_and(|level| level >= LEVEL)
+        self.catalog
+            .level()
+            .is_some_and(|level| level >= level::BACKGROUND_TRANSFERS)
     }
 
     /// A link's queue. It seems empty until it is [loaded](TransferQueue::load).

@@ -4,13 +4,11 @@ use crate::replica::DiskReplica;
 use ringfort_engine::EngineError;
 use ringfort_jobs::report;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::{Level, require};
+use ringfort_ring::level::{self, require};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Earlier releases would rebuild an aligned or moved index, and let the inventory go stale.
-const UPGRADE_LEVEL: Level = Level(5);
 /// The pause between two pieces of the lists, so that checkpoints get their turn.
 const PAUSE: Duration = Duration::from_millis(100);
 const CHECK_EVERY: Duration = Duration::from_secs(60);
@@ -34,7 +32,7 @@ pub(super) async fn keep_index(
     loop {
         note("count usage", disk.engine().count_sums().await);
         let level = level_of(&layouts.borrow());
-        match require("--index-dir", UPGRADE_LEVEL, level) {
+        match require("--index-dir", level::INDEX_UPGRADE, level) {
             Ok(()) => note(upgrade, disk.engine().upgrade_index(None).await),
             Err(too_low) if has_index_dir && level.is_some() => {
                 tracing::warn!(disk = %disk.id(), "{too_low}");

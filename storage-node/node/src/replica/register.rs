@@ -341,7 +341,7 @@ enum Wait {
 
 /// The time before which a value must not be accepted. Only states that need a feature level above 0 can have one.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {
-    let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level(0));
+    let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level::FIRST);
     let state = may_name.then(|| KeyState::decode(state).ok()).flatten();
     state.map_or(0, |state| state.not_before_ms())
 }

@@ -1,10 +1,9 @@
 //! Which stored formats a node accepts: those that every process can read, according to its layout's feature level.
 
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use ringfort_types::form::level_of;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::message::LinkChunkRequest;
 
 /// Accepts a state only if its format may be stored now.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
@@ -23,7 +22,7 @@ pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeErr
 
 /// Whether a link may be stored now. An earlier release could not open the disk afterwards.
 pub(super) fn admits_links(layout: Option<&Layout>) -> bool {
-    layout.is_some_and(|layout| layout.level >= LinkChunkRequest::LEVEL)
+    layout.is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::change::LayoutChange;
-use ringfort_ring::restore::LEVEL;
+use ringfort_ring::level;
 use std::error::Error;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -322,7 +322,7 @@ async fn back_up(
         cluster.layout().ok_or("there is no layout")?,
         cluster.admin(0),
     );
-    let is_pinned = source == Source::PinnedFiles && layout.level >= LEVEL;
+    let is_pinned = source == Source::PinnedFiles && layout.level >= level::CLUSTER_RESTORE;
     let no_problems = |problems: Vec<String>| -> Outcome {
         problems
             .first()

@@ -6,6 +6,7 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use ringfort_jobs::RateLimiter;
 use ringfort_ring::id::DiskId;
+use ringfort_ring::level;
 use ringfort_wire::message::LocateRequest;
 use tokio::sync::Semaphore;
 
@@ -63,7 +64,7 @@ impl Joiner {
         let mut positions = Vec::new();
         loop {
             let records = window.names((disk, node), positions.len(), usize::from(PIECE));
-            if records.is_empty() || level < Some(LocateRequest::LEVEL) {
+            if records.is_empty() || level < Some(level::RECORD_LOCATIONS) {
                 return positions;
             }
             if !positions.is_empty() {
