@@ -30,7 +30,7 @@ RELEASES = {
     LAST_RELEASE: ("release 0.4.0{} (feature levels 0 to 4)", "feature level"),
 }
 LINKED_BUCKETS = {"3fc2004b": LinkedBucket, LAST_RELEASE: PairedBucket}
-LEVEL = 5
+LEVEL = 6
 CLIENTS = 3
 # Inline, in one chunk, in several.
 SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)

@@ -22,7 +22,7 @@ impl Level {
     /// The level that every release supports.
     pub const FIRST: Self = Self(0);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
 }
 
 // Level 1, since release 0.2.0.
@@ -115,6 +115,8 @@ pub const SWITCH_GRACE_PERIOD: Level = Level(5);
 pub const TIER_VERSION_DELETES: Level = Level(5);
 /// A policy can have a name that AWS IAM would refuse, such as one with `:` or spaces.
 pub const WIDE_POLICY_NAMES: Level = Level(5);
+
+// Level 6 is open: add the capabilities of release 0.6.0 here.
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
