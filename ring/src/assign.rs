@@ -1,7 +1,7 @@
 //! Assignment: which disks should hold which partition, and how to get there (docs/internals/design/placement.md).
 //!
-//! A layout's tables describe the goal: nodes with zones and standings, disks with weights. Its rows follow step by step, and
-//! this module knows only the layout it is given:
+//! A layout's *tables* of nodes and disks describe the goal: zones, standings and weights. Its *rows*, one per partition, name
+//! the disks that hold the partition, and follow step by step. A row is `Joint` while it moves. The main functions are:
 //! - [`first_layout`]: the layout of a new cluster;
 //! - [`desired_rows`]: the rows that the tables ask for, with as little movement from the current ones as possible;
 //! - [`advance()`]: the next step towards them, which makes some rows `Joint`, repairs first;
@@ -43,11 +43,12 @@ pub use settle::{abort, is_repair, settle};
 /// One replica to be created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Move {
-    /// Its partition.
+    /// The replica's partition.
     pub partition: PartitionId,
-    /// The disk that it leaves; `None` for a replica that is added. The same disk if only its identity was lost.
+    /// The disk that the replica leaves, or `None` if the partition gains a replica. It equals `to` if a disk has lost its state
+    /// and copies the partition again.
     pub from: Option<DiskId>,
-    /// The disk that it goes to.
+    /// The disk that the replica goes to.
     pub to: DiskId,
 }
 
@@ -61,14 +62,14 @@ struct Candidate {
     weight: u64,
 }
 
-/// The most copies of one partition in a zone, and on a node. A disk holds one.
+/// The maximum number of copies of one partition per zone and per node. A disk never holds more than one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Caps {
     pub(crate) zone: usize,
     pub(crate) node: usize,
 }
 
-/// The disks that may hold a section's partitions, and how close together their members may be.
+/// Returns the disks that may hold a section's partitions, and the limits on copies per zone and per node.
 fn constraints(section: &Section<'_>) -> (Vec<Candidate>, Caps) {
     let mut candidates = weighted(&section.layout);
     let replicas = usize::from(section.layout.replicas).min(candidates.len());
@@ -94,6 +95,7 @@ fn candidates(
     let mut zones: Vec<&str> = nodes.iter().map(|node| node.zone.as_str()).collect();
     zones.sort_unstable();
     zones.dedup();
+
     let mut all: Vec<Candidate> = disks
         .iter()
         .enumerate()
@@ -110,6 +112,7 @@ fn candidates(
         })
         .filter(|candidate| candidate.weight > 0)
         .collect();
+
     let node_id = |candidate: &Candidate| nodes.get(candidate.node).map(|node| node.id);
     all.sort_by_key(|candidate| (candidate.zone, node_id(candidate), candidate.id));
     all
@@ -124,7 +127,7 @@ fn groups<K: PartialEq>(
 }
 
 impl Caps {
-    /// The tightest caps that N copies still fit under.
+    /// Returns the lowest limits under which the candidates can still hold `replicas` copies of a partition.
     fn of(candidates: &[Candidate], replicas: usize) -> Self {
         let fits = |caps: Self| caps.room(candidates) >= replicas;
         let any_zone = replicas;
@@ -142,7 +145,8 @@ impl Caps {
         Self { zone, node }
     }
 
-    /// The caps for the disks that satisfy `takes_part`; `None` if there are fewer than N.
+    /// Returns the lowest workable limits for the disks that satisfy `takes_part`, or `None` if there are fewer such disks than
+    /// replicas.
     pub(crate) fn among(
         layout: &Layout,
         takes_part: impl Fn(&DiskEntry, &NodeEntry) -> bool,
@@ -161,7 +165,7 @@ impl Caps {
         self.zone > other.zone || self.node > other.node
     }
 
-    /// The most members that a row can have.
+    /// Returns how many copies of one partition the candidates can hold under these limits.
     fn room(self, candidates: &[Candidate]) -> usize {
         groups(candidates, |disk| disk.zone)
             .map(|zone| self.room_in_zone(zone))

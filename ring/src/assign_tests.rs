@@ -21,7 +21,7 @@ const ALL: Limits<'_> = Limits {
     silent: &[],
 };
 
-/// A node a word: `zone:capacity[,capacity…]`.
+/// Builds a topology from one word per node: `zone:capacity[,capacity…]`.
 fn topology(replicas: u8, nodes: &str) -> Topology {
     let nodes: Vec<NodeSpec> = nodes
         .split_whitespace()
@@ -93,7 +93,7 @@ fn spread(layout: &Layout) -> (usize, usize) {
     )
 }
 
-/// What a row's step may be, whatever the reason for it. Quorums before and after share a replica.
+/// Checks that every row changed in an allowed way, and that its quorums before and after share a replica.
 fn check_step(before: &Layout, after: &Layout) {
     assert_eq!(after.check(), Ok(()));
     assert_eq!(after.version, before.version + 1);
@@ -129,7 +129,7 @@ fn assert_intersect(before: &QuorumRule, after: &QuorumRule) {
     }
 }
 
-/// Goes on until there is nothing to do; gives the layout and every replica that was made.
+/// Starts and finishes moves until none is left. Returns the final layout and all the moves.
 fn carry_out(layout: &Layout, limits: &Limits<'_>) -> (Layout, Vec<Move>) {
     let mut layout = layout.clone();
     let mut all = Vec::new();
@@ -164,9 +164,8 @@ fn set_standing(layout: &mut Layout, node: u128, standing: NodeStanding) {
     layout.nodes[at].standing = standing;
 }
 
-/// Found by the simulation of clusters: a member on a disk whose share is nothing went to another such disk, which was as
-/// empty as it would be, and back from there in the next step, for ever. With few partitions any disk is such a one, with
-/// many a disk that is far smaller than the others.
+/// Two empty disks whose share rounds to zero must not pass a partition back and forth for ever. With few partitions, any disk
+/// can have a share of zero. With many, only a disk that is far smaller than the others can.
 #[test]
 fn disks_too_small_for_a_share_do_not_pass_a_partition_to_and_fro() {
     let mut layout = first(1, "a:67 a:137 a:100 a:86 a:71 a:110", 2);
@@ -238,7 +237,7 @@ fn a_disk_shares_rows_with_most_others() {
         .flatten()
         .map(|(member, ..)| member)
         .collect();
-    // Itself and all six of the other zones.
+    // The disk itself, and all six disks of the other zones.
     assert_eq!(partners.len(), 7);
 }
 
@@ -266,7 +265,7 @@ fn a_fourth_node_takes_its_quarter_and_nothing_else_moves() {
             .iter()
             .all(|step| step.to == newcomer && step.from.is_some())
     );
-    // A row that moves is Joint in the new epoch; who stays keeps the epoch at which it joined.
+    // A moving row is `Joint` in the new epoch. Members that stay keep their join epoch.
     for (old_row, row) in layout.rows.iter().zip(&joint.rows) {
         match &row.members {
             Members::Stable(_) => assert_eq!(row, old_row),
@@ -322,7 +321,7 @@ fn a_drained_node_gives_up_its_rows_and_may_then_be_removed() {
     assert_eq!(removed.check(), Ok(()));
     assert_eq!((removed.disks.len(), removed.nodes.len()), (3, 3));
     assert_eq!(removed.control_ids().0, [NodeId::from_u128(2)]);
-    // Numbered anew, every partition is where it was, by the same identities.
+    // The disks are renumbered, but every partition keeps the same replicas.
     for (number, row) in drained.rows.iter().enumerate() {
         let partition = PartitionId(u32::try_from(number).unwrap());
         assert_eq!(removed.rule(partition), drained.rule(partition));
@@ -352,7 +351,7 @@ fn repair_goes_before_balance_and_is_not_paused() {
     let (last, moves) = carry_out(&layout, &ALL);
     assert_eq!(moves.len(), 120);
     assert!(moves.iter().all(|step| step.from == Some(out)));
-    // The zone rule held: all of it went to the other node of its zone.
+    // Every partition still spans three zones, so all replicas went to the other node in the lost node's zone.
     assert_eq!(spread(&last), (3, 3));
     let unbalanced = Limits {
         balances: false,
@@ -382,9 +381,9 @@ fn a_lost_identity_begins_anew_on_the_same_disk() {
     };
     let rule = next.rule(PartitionId(3)).unwrap();
     assert_eq!(rule.newcomers(), [rejoined]);
-    // Told again, the same loss is nothing new: it is of a replica that is leaving.
+    // Reporting the same loss again changes nothing, because that replica is already leaving.
     assert!(advance(&next, &limits).is_none());
-    // It is lost again while it syncs: once more.
+    // If the new replica is lost while it copies, the disk rejoins once more.
     let lost = [(PartitionId(3), rejoined)];
     let (again, _) = advance(&next, &Limits { lost: &lost, ..ALL }).unwrap();
     check_step(&next, &again);
@@ -392,7 +391,7 @@ fn a_lost_identity_begins_anew_on_the_same_disk() {
     assert_eq!(rule.newcomers()[0].joined, Epoch(3));
 }
 
-/// A disk is lost while a row moves to it, and no other can take its place: that must not keep others from being mended.
+/// A move's destination is lost, and no other disk can replace it. That move must not block the repair of other partitions.
 #[test]
 fn a_row_that_has_nowhere_to_go_takes_no_room() {
     let mut layout = first(3, "a:1 b:1 c:1 d:1 e:1", 2);
@@ -460,7 +459,7 @@ fn a_new_member_that_dies_on_the_way_is_replaced() {
     for (was, is) in joint.rows.iter().zip(&next.rows) {
         let came = was.wanted().iter().any(|member| member.disk == dead);
         if let Members::Joint { old, new } = &is.members {
-            // Where old has lost two of three there is no majority to copy from.
+            // If two of the three old members are lost, there is no majority to copy from.
             let left = old.iter().filter(|m| m.disk != 0 && m.disk != dead).count();
             let is_free = !new.iter().any(|member| member.disk == dead);
             assert!(is_free || left < 2 || !came);
@@ -482,7 +481,7 @@ fn nothing_new_goes_to_nodes_that_do_not_answer_or_are_worked_on() {
     assert!(advance(&layout, &limits).is_none());
     let (_, moves) = advance(&layout, &ALL).unwrap();
     assert!(moves.iter().all(|step| step.to == DiskId::from_u128(600)));
-    // Rows that wait for such a node leave room for others.
+    // Moves that wait for an unavailable node do not count against the limit.
     let ten = Limits {
         joint_max: 10,
         ..ALL
@@ -506,7 +505,7 @@ fn the_number_of_replicas_grows_and_shrinks() {
     for (replicas, made) in [(3_u8, 240), (5, 240), (3, 0), (1, 0), (5, 480)] {
         layout.replicas = replicas;
         let (next, moves) = carry_out(&layout, &ALL);
-        // To choose who stays row by row leaves a little to be balanced.
+        // The members that stay are chosen row by row, so a few extra moves may be needed for balance.
         assert!((made..made + 6).contains(&moves.len()), "{replicas}");
         for row in &next.rows {
             assert_eq!(row.wanted().len(), usize::from(replicas));
@@ -552,10 +551,10 @@ fn a_zone_that_is_changed_is_kept_to() {
     assert!(advance(&last, &ALL).is_none());
 }
 
-/// Members on two of the three disks of a zone move to others only through a third: a chain.
+/// If the failure domains forbid a direct move between two disks, balancing uses a chain of moves through a third.
 #[test]
 fn a_chain_of_moves_goes_around_the_failure_domains() {
-    // Two zones of two nodes for three copies: rows are two and one. Weights change from one side to the other.
+    // With three copies in two zones, each row has two in one zone and one in the other. Then the zones swap weights.
     let mut layout = first(3, "a:4 a:4 b:1 b:1", 300);
     for (disk, weight) in [(100, 1), (200, 1), (300, 4), (400, 4)] {
         set_weight(&mut layout, disk, weight);
@@ -582,7 +581,7 @@ fn the_largest_layout_is_computed_and_grows() {
         set_weight(&mut layout, disk, 1);
     }
     let (next, moves) = advance(&layout, &ALL).unwrap();
-    // One node of 301 within its zone's fifth: its zone holds as much as before, shared by 61.
+    // The 301st node joins one of five zones. That zone holds as much as before, now shared among 61 nodes.
     let loads = loads(&next);
     let least: usize = (30_100..30_104)
         .map(|disk| loads[&DiskId::from_u128(disk)])
@@ -717,8 +716,7 @@ proptest::proptest! {
         proptest::prop_assert!(most * 100 <= least * 105);
     }
 
-    /// Whatever is changed in between, every step keeps quorums intersecting, and in the end everything is where the
-    /// tables ask for it.
+    /// After any sequence of changes, the quorums before and after each step overlap, and the moves end in the desired placement.
     #[test]
     fn any_history_of_changes_comes_to_an_end_that_is_as_wished(
         nodes in proptest::collection::vec((0_u8..4, proptest::collection::vec(1_u64..4, 1..4)), 5..8),
@@ -766,8 +764,8 @@ proptest::proptest! {
         }
     }
 
-    /// Growing by a node moves no more than the newcomer takes, but for what rounding and chains cost; and everybody
-    /// is within 5 % of its share, or a partition.
+    /// Adding a node moves only the replicas that it receives, plus a few for rounding and chains of moves. Every disk ends
+    /// within 5 % of its share, or within one partition.
     #[test]
     fn growth_is_minimal_and_balanced(
         nodes in proptest::collection::vec((0_u8..4, proptest::collection::vec(1_u64..6, 1..4)), 4..9),

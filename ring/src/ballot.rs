@@ -17,7 +17,7 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    /// The empty register: nothing was ever accepted.
+    /// The ballot of an empty register, in which nothing was ever accepted.
     pub const ZERO: Self = Self {
         time: Timestamp::ZERO,
         incarnation: Incarnation([0; 16]),
@@ -26,12 +26,14 @@ impl Ballot {
     /// Length of [`Ballot::to_bytes`].
     pub const BYTES: usize = 24;
 
-    /// The prefix of the incarnation of a ballot that a replica has asked for.
+    /// The prefix of `incarnation` that marks a ballot made by [`Ballot::asked_past`].
     const ASKED: [u8; 6] = *b"\xffasked";
 
-    /// A ballot just above `past`, which a replica requires the proposer to exceed, however far ahead of all clocks that is. So a
-    /// wrong clock blocks nobody once it is corrected: what was promised and accepted under it stays, and later ballots build on
-    /// it. `random` makes the ballot unique, because no process's clock issued it.
+    /// Returns a ballot just above `past`, even if `past` is far ahead of all clocks. A proposer uses this when replicas require
+    /// it to exceed `past`.
+    ///
+    /// Ballots that were promised or accepted under a fast clock remain after the clock is corrected. Stepping just above them
+    /// keeps the register writable. No clock issues the new ballot, so `random` makes it unique.
     #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];
@@ -44,7 +46,7 @@ impl Ballot {
         }
     }
 
-    /// Whether a replica asked for it, in which case its time does not come from any clock.
+    /// Whether this ballot was made by [`Ballot::asked_past`], in which case its time does not come from a clock.
     #[must_use]
     pub fn is_asked(&self) -> bool {
         self.incarnation.0.starts_with(&Self::ASKED)

@@ -1,19 +1,19 @@
 //! Issues one process's ballots, either from its hybrid clock or just above what the replicas ask for.
 //!
-//! Clocks are sometimes wrong, by seconds or by days, and what was promised and accepted under a fast clock stays promised and
-//! accepted. Two rules keep that from blocking anyone once the clock is corrected:
+//! Clocks are sometimes wrong, by seconds or by days, and replicas keep the ballots that they promised or accepted under a fast
+//! clock. Two rules keep those ballots from blocking writes once the clock is corrected:
 //! 1. timestamps far ahead of the wall clock fall back to it, with a new incarnation, as soon as replicas refuse them;
 //! 2. if a majority requires a ballot far ahead of the clock, the next attempt goes just above that ballot. This affects only
 //!    that register; the clock does not move.
 //!
-//! Neither rule decides an outcome. Ballots may arrive in any order, because acceptors check each against their own state.
+//! Safety depends on neither rule. Ballots may arrive in any order, because acceptors check each against their own state.
 
 use crate::ballot::Ballot;
 use crate::hlc::{Clock, Timestamp};
 use crate::id::Incarnation;
 use crate::register::acceptor::Reason;
 
-/// Issues ballots, each once.
+/// Issues the ballots of one process, and never the same one twice.
 #[derive(Clone, Debug)]
 pub struct Ballots {
     clock: Clock,
@@ -23,16 +23,16 @@ pub struct Ballots {
 /// What is known about a failed attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Failed {
-    /// The ballot that the replicas which answered require the next one to exceed.
+    /// The ballot that the next attempt must exceed, according to the replicas that answered.
     pub past: Ballot,
-    /// The lowest bound that satisfies a majority of all replicas; `None` if too few answered.
+    /// The lowest ballot that the next attempt must exceed to satisfy a majority of the replicas, or `None` if too few answered.
     pub asked: Option<Ballot>,
     /// The reason for the most informative refusal.
     pub why: Option<Reason>,
 }
 
 impl Ballots {
-    /// `incarnation` must be unique.
+    /// Creates a source of ballots. No other process or run may use the same `incarnation`.
     #[must_use]
     pub fn new(incarnation: Incarnation) -> Self {
         Self {
@@ -46,7 +46,8 @@ impl Ballots {
         self.clock.tick(now_ms)
     }
 
-    /// An unused ballot above `past`: from the clock if that is far enough along, otherwise from [`Ballot::asked_past`].
+    /// Returns an unused ballot above `past`. It comes from the clock if the clock is beyond `past`, and otherwise from
+    /// [`Ballot::asked_past`].
     pub fn fresh(
         &mut self,
         now_ms: u64,
@@ -63,8 +64,11 @@ impl Ballots {
         Ballot::asked_past(past, random())
     }
 
-    /// Returns what the next ballot must exceed besides the clock's timestamps, or zero for nothing. Calls `incarnation` if the
-    /// clock falls back, because timestamps may then repeat.
+    /// Adjusts the clock after a failed attempt, and returns the `past` to pass to [`Ballots::fresh`] for the next one. Returns
+    /// zero if the clock's next ballot will do.
+    ///
+    /// If the clock has to be set back, timestamps may repeat. This then calls `incarnation` for a new id, to keep ballots
+    /// unique.
     pub fn learn(
         &mut self,
         now_ms: u64,
@@ -74,12 +78,15 @@ impl Ballots {
         if failed.why == Some(Reason::ClockAhead) && self.clock.fall_back(now_ms) {
             self.incarnation = incarnation();
         }
+
         let reach = Timestamp::from_ms(now_ms).plus_ms(Clock::REACH_MS);
         if failed.past.time <= reach {
             self.clock.observe(failed.past.time);
             return Ballot::ZERO;
         }
-        // A single replica whose clock ran ahead is skipped, and repaired by a round that goes past it.
+
+        // Go far ahead of the clock only if a majority requires it. A single replica with such a ballot is left out, and a later
+        // repair round goes above its ballot.
         let asked = failed.asked.unwrap_or(Ballot::ZERO);
         if asked.time <= reach {
             self.clock.observe(asked.time);
@@ -147,7 +154,7 @@ mod tests {
         let mut ballots = ballots();
         let before = fresh(&mut ballots, Ballot::ZERO);
         let ahead = ballots.fresh(NOW_MS + DAY_MS, Ballot::ZERO, || [7; 10]);
-        // Its own ballot is the highest that it has heard of; no replica requires a higher one.
+        // The process's own ballot is the highest that it has heard of. No replica requires a higher one.
         let past = learn(
             &mut ballots,
             NOW_MS + DAY_MS,

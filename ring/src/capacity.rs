@@ -9,29 +9,30 @@ use crate::tolerance::Tolerance;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// What one section offers. The standard one also holds all rows.
+/// The capacity and fault tolerance of one section: the standard partitions, a storage class or a pool. The standard section also
+/// holds the metadata of all objects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Capacity {
-    /// Which section.
+    /// The section that these figures describe.
     pub home: ChunkHome,
-    /// The bytes of objects at which its first disk reaches its weight, if it has the disks to itself.
+    /// How many bytes of objects fit before the first disk is filled to its weight, if no other section uses the disks.
     pub usable_bytes: u64,
-    /// How many more failures its weakest partition survives.
+    /// How many more failures the section's weakest partition survives.
     pub tolerance: Tolerance,
-    /// Partitions that have lost their majority, or have fewer than k members.
+    /// The number of partitions that have lost their majority or, if coded, have too few members to decode a chunk.
     pub unavailable: u64,
 }
 
 /// What a member contributes to its partition, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MemberState {
-    /// It serves, and holds everything that it should.
+    /// The member serves, and holds everything that it should.
     Complete,
-    /// It serves, but may have missed writes.
+    /// The member serves, but may have missed writes.
     Unverified,
-    /// It serves, but something that it should hold is missing or damaged.
+    /// The member serves, but something that it should hold is missing or damaged.
     Lacking,
-    /// It does not serve.
+    /// The member does not serve.
     Down,
 }
 
@@ -41,7 +42,7 @@ pub fn of(layout: &Layout) -> Vec<Capacity> {
     with_members(layout, |_, _| MemberState::Complete)
 }
 
-/// The capacity of each section, with the members in these states. No chunk or row survives less than it says.
+/// Returns the capacity of each section, given the state of each member. The tolerance is a lower bound for every chunk and row.
 #[must_use]
 pub fn with_members(
     layout: &Layout,
@@ -59,6 +60,7 @@ pub fn with_members(
             let k = section.coding.map(|it| it.code.k());
             let serving = at_least(members, MemberState::Lacking, state).len();
             unavailable += u64::from(serving < k.unwrap_or(majority(members.len())));
+
             if let Some(k) = k {
                 return of_contents(layout, members, (k, layout.failures_max()), state);
             }
@@ -70,6 +72,7 @@ pub fn with_members(
                 .min(of_votes(members))
                 .min(of_votes(row.wanted()))
         });
+
         Capacity {
             home: section.home,
             usable_bytes: fitting_bytes(&section, |disk| Some(disk.capacity_bytes)),
@@ -80,14 +83,16 @@ pub fn with_members(
     layout.sections().map(of_section).collect()
 }
 
-/// For each section: how many more bytes of objects fit before its first disk is full. Disks of unknown room set no limit.
+/// Returns, for each section, how many more bytes of objects fit before its first disk is full. Ignores disks whose free space is
+/// unknown.
 #[must_use]
 pub fn free_bytes(layout: &Layout, room_of: impl Fn(&DiskEntry) -> Option<u64>) -> Vec<u64> {
     let sections = layout.sections();
     sections.map(|it| fitting_bytes(&it, &room_of)).collect()
 }
 
-/// What the contents of a partition survive, if reading takes `needed` members and each write had to survive `failures`.
+/// Returns how many failures a partition's data survives. Reading takes `needed` members, and each acknowledged write was stored
+/// on enough members to survive `failures` failures.
 fn of_contents(
     layout: &Layout,
     members: &[Member],
@@ -99,7 +104,9 @@ fn of_contents(
     if complete.len() == members.len() {
         return certain;
     }
-    // Unverified members count only as far as the write rule vouches for them.
+
+    // Unverified members may have missed writes. With them, rely only on the `failures` that every write had to survive, less one
+    // for each member that is down or lacks data.
     let likely = at_least(members, MemberState::Unverified, &state);
     let vouched = Tolerance::of(layout, members, needed)
         .min(Tolerance::of_each(failures))
@@ -116,7 +123,7 @@ fn at_least(
     good.copied().collect()
 }
 
-/// The bytes of objects at which the first disk of a section has taken `limit_of` it.
+/// Returns how many bytes of objects a section holds when the first of its disks reaches the limit that `limit_of` gives.
 fn fitting_bytes(section: &Section<'_>, limit_of: impl Fn(&DiskEntry) -> Option<u64>) -> u64 {
     let layout = &section.layout;
     let mut held = vec![0_u128; layout.disks.len()];

@@ -20,11 +20,11 @@ pub type LayoutChange = Change<Change<Never>>;
 /// A change; `Inner` is what [`Change::Apply`] holds. See [`LayoutChange`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change<Inner> {
-    /// A disk gets partitions in proportion to this, in bytes; 0 drains it.
+    /// Sets a disk's weight. Disks get partitions in proportion to their weights, so 0 drains the disk.
     SetWeight {
         /// Which disk.
         disk: DiskId,
-        /// Its weight.
+        /// The disk's weight.
         bytes: u64,
     },
     /// All of a node's disks, or one disk, get weight 0: their partitions move away.
@@ -33,18 +33,18 @@ pub enum Change<Inner> {
     SetZone {
         /// Which node.
         node: NodeId,
-        /// Its zone.
+        /// The node's new zone.
         zone: alloc::string::String,
     },
-    /// A node takes part, is in maintenance, or is out.
+    /// Marks a node as in service, in maintenance or out.
     SetStanding {
         /// Which node.
         node: NodeId,
-        /// Its standing.
+        /// The node's new standing.
         standing: NodeStanding,
     },
-    /// A disk is lost, or its identity has ended. This cannot be undone, so it is refused if the others could not continue
-    /// without the disk.
+    /// Gives up a disk that is lost or can no longer be trusted. This cannot be undone, so it is refused if the other disks could
+    /// not continue without it.
     DiskOut {
         /// Which disk.
         disk: DiskId,
@@ -59,29 +59,29 @@ pub enum Change<Inner> {
         /// Which disk.
         disk: DiskId,
     },
-    /// N.
+    /// Sets the number of replicas of a partition: 1, 3 or 5.
     SetReplicas(u8),
     /// Stops starting moves that only balance.
     Pause,
-    /// Resumes them.
+    /// Resumes the moves that only balance.
     Resume,
     /// Reverts all moves except repairs, puts back the weights from before their last change, and pauses balancing.
     Abort,
-    /// The nodes that decide the layout. A later version clears `control_before`, once a majority of the new set has what the old
-    /// set decided.
+    /// Starts to change the control set, the nodes that decide the layout. A later version clears `control_before`, once a
+    /// majority of the new set has what the old set decided.
     SetControl {
         /// 1, 3 or 5 nodes.
         nodes: Vec<NodeId>,
     },
-    /// Several at once, in this order: all of them or none.
+    /// Applies several changes in order. If one fails, none takes effect.
     Apply(Vec<Inner>),
-    /// The feature level. The caller must check that every process supports it.
+    /// Raises the feature level. The caller must check that every process supports the new level.
     SetLevel(Level),
-    /// What a storage class means.
+    /// Defines or changes where a storage class keeps its replicas.
     SetClass {
         /// Which class.
         name: ClassName,
-        /// Its replicas and zones.
+        /// The class's replicas and zones.
         rule: ClassRule,
     },
     /// Revokes the certificate of a gateway, or of a node that is no longer in the tables.
@@ -90,9 +90,9 @@ pub enum Change<Inner> {
     SetCode {
         /// Which class; `None` for `STANDARD`.
         class: Option<ClassName>,
-        /// `None` goes back to replicas.
+        /// The new code, or `None` to go back to replicas.
         code: Option<Code>,
-        /// The zones that may hold its fragments; empty: all.
+        /// The zones that may hold the fragments. An empty list allows all zones.
         zones: Vec<alloc::string::String>,
     },
 }
@@ -115,7 +115,7 @@ pub const UNCHANGED: &str = "the layout is so already: nothing was changed";
 
 /// The error for a change that this release cannot decode.
 pub const UNSUPPORTED: &str = "this release does not support this change";
-/// The first release's wording of that error.
+/// The first release's wording of [`UNSUPPORTED`].
 const UNSUPPORTED_FIRST: &str = "this release does not know such a change";
 
 /// Whether a refusal means that a process of a newer release may carry the change out.
@@ -128,13 +128,13 @@ pub fn is_for_newer_releases(refusal: &str) -> bool {
 trait Step {
     fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
 
-    /// Whether it is a request, which may be refused. A statement of fact may not: a lost disk is lost.
+    /// Whether the change is refused if it leaves too few disks. Changes that only record a fact, such as a lost disk, are not.
     fn is_wish(&self) -> bool;
 
-    /// Whether it puts back the previous weights.
+    /// Whether the change puts back the previous weights.
     fn aborts(&self) -> bool;
 
-    /// The highest feature level that it asks for.
+    /// The highest feature level that the change asks for.
     fn level(&self) -> Option<Level>;
 }
 
@@ -147,8 +147,8 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
 /// The successor of `layout` with the change applied.
 ///
 /// # Errors
-/// A sentence for an operator: something it names is missing, too few disks would be left, it changes nothing, or the result
-/// would not be a valid layout.
+/// A message for the operator if the change names something unknown, leaves too few disks, changes nothing, or makes the layout
+/// invalid.
 pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutError> {
     let mut next = layout.clone();
     change.apply_to(&mut next)?;
@@ -160,6 +160,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
     if change.is_wish() {
         check_room(layout, &next)?;
     }
+
     // Remember the previous weights, unless this is an abort: a later abort must not undo it.
     if !change.aborts() && changes_weights(layout, &next) {
         for disk in &mut next.disks {
@@ -169,6 +170,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
             disk.capacity_before_bytes = before.unwrap_or(disk.capacity_bytes);
         }
     }
+
     next.version = layout.version.saturating_add(1);
     next.check()?;
     Ok(next)
@@ -326,8 +328,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     }
     disk.capacity_bytes = bytes;
     let node = disk.node;
-    // An operator who sets a node's weights by hand has accounted for its disks that are out: no later disk inherits their
-    // weights.
+    // A replacement disk normally inherits the weight of a disk that is out. Once an operator sets a weight on this node by hand,
+    // clear those weights so that no later disk inherits them.
     let is_settled =
         |other: &&mut DiskEntry| other.node == node && other.standing == DiskStanding::Out;
     for out in layout.disks.iter_mut().filter(is_settled) {
@@ -337,8 +339,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     Ok(())
 }
 
-/// A partition without a majority of members that take part can neither move nor be repaired, even if all of them are still
-/// serving.
+/// Marks a disk out, unless that leaves a partition with too few members that are in. Such a partition could neither move nor be
+/// repaired, even if all its disks still worked.
 fn put_out(layout: &mut Layout, disk: DiskId) -> Result<(), LayoutError> {
     let is_in = disk_mut(layout, disk)?.standing == DiskStanding::In;
     if is_in && !layout.can_lose(disk) {
@@ -418,6 +420,7 @@ fn set_control(layout: &mut Layout, nodes: &[NodeId]) -> Result<(), LayoutError>
             Some(_) => {}
         }
     }
+
     let control = assign::control_of(&ids, &layout.nodes);
     let is_same = control.iter().all(|at| layout.control.contains(at));
     if is_same && control.len() == layout.control.len() {

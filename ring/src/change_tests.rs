@@ -68,7 +68,7 @@ fn several_changes_are_one_version_and_remember_the_weights_before() {
     assert_eq!(next.version, 2);
     assert_eq!(weights(&next), [(0, 100), (100, 100), (100, 100), (200, 0)]);
     assert_eq!(next.nodes[1].zone, "attic");
-    // What does not touch weights does not forget them.
+    // A change that sets no weight keeps the previous weights for a later abort.
     let paused = apply(&next, &LayoutChange::Pause).unwrap();
     assert_eq!(weights(&paused), weights(&next));
     let resumed = apply(&paused, &LayoutChange::Resume).unwrap();
@@ -87,11 +87,11 @@ fn several_changes_are_one_version_and_remember_the_weights_before() {
     assert!(aborted.is_balancing_paused);
     assert!(aborted.rows.iter().all(|row| !row.is_joint()));
     assert_eq!(aborted.version, joint.version + 1);
-    // Once more changes nothing, and does not bring the weights of before the first one back.
+    // A second abort changes nothing. In particular, it does not undo the first.
     let wrapped = LayoutChange::Apply(vec![Change::Abort]);
     assert_eq!(apply(&joint, &wrapped).unwrap(), aborted);
     assert!(refusal(&aborted, &wrapped).contains(UNCHANGED));
-    // All or none.
+    // If one change of a group fails, none is applied.
     let half = LayoutChange::Apply(vec![
         Change::Pause,
         Change::SetZone {
@@ -120,7 +120,7 @@ fn the_feature_level_rises_by_a_change_and_never_goes_down() {
     let above = Level(Level::NEWEST.0 + 1);
     assert!(refusal(&layout, &to(above)).contains("needs a newer release"));
     assert!(refusal(&raised, &to(Level(1))).contains(UNCHANGED));
-    // Whatever else changes keeps it.
+    // Other changes keep the feature level.
     let resumed = apply(&raised, &LayoutChange::Resume).unwrap();
     assert_eq!(resumed.level, Level(1));
 }
@@ -173,7 +173,7 @@ fn refusals_say_what_to_do() {
         },
         "the name of a zone",
     );
-    // Facts are taken even where they leave too few disks.
+    // A lost disk is recorded even if that leaves too few disks.
     let out = apply(&layout, &LayoutChange::DiskOut { disk: disk(10) }).unwrap();
     assert_eq!(out.weight_bytes(&out.disks[0]), 0);
     let again = LayoutChange::SetWeight {
@@ -185,7 +185,8 @@ fn refusals_say_what_to_do() {
     assert_eq!((removed.nodes.len(), removed.version), (3, 2));
 }
 
-/// There is no way back in: with a second disk out, partitions whose disks all serve would stay as they are for ever.
+/// Marking a disk out cannot be undone. With two of three disks out, a partition could never move again, even if all three still
+/// work.
 #[test]
 fn a_disk_that_others_cannot_do_without_is_not_put_out() {
     let layout = layout();
@@ -197,13 +198,13 @@ fn a_disk_that_others_cannot_do_without_is_not_put_out() {
         "{sentence}"
     );
     assert!(refusal(&one, &out(10)).contains(UNCHANGED));
-    // Nor both at once.
+    // Marking both disks out in one change is refused too.
     let both = LayoutChange::Apply(vec![
         Change::DiskOut { disk: disk(10) },
         Change::DiskOut { disk: disk(20) },
     ]);
     assert!(refusal(&layout, &both).contains("too few others"));
-    // One that holds nothing is nobody's loss.
+    // A disk that holds nothing can be marked out.
     assert!(apply(&one, &out(40)).is_ok());
 }
 
@@ -222,7 +223,7 @@ fn a_control_set_changes_by_way_of_both() {
     };
     assert!(refusal(&next, &one).contains("already being changed"));
     assert!(refusal(&next, &change).contains(UNCHANGED));
-    // Who decided before still does: it cannot be removed.
+    // A node of the previous control set still votes, so it cannot be removed.
     let remove = LayoutChange::RemoveNode { node: node(1) };
     assert!(refusal(&next, &remove).contains("in a separate change"));
     let mut out = layout;
@@ -266,7 +267,7 @@ fn changes_have_their_bytes() {
         );
     }
     assert_eq!(postcard::to_allocvec(&all[12]).unwrap(), [12, 2, 8, 9]);
-    // An `Apply` within an `Apply` is not read, however deep.
+    // An `Apply` inside an `Apply` fails to decode, however deep the nesting.
     let nested: Vec<u8> = core::iter::repeat_n([12_u8, 1], 100_000)
         .flatten()
         .collect();

@@ -106,17 +106,17 @@ pub fn chunk_id(random: [u8; 16], class: Option<ClassName>) -> [u8; 16] {
     bits.to_be_bytes()
 }
 
-/// What a class means. The default is what `STANDARD` means.
+/// How many replicas a storage class has, and in which zones. The default is the same as `STANDARD`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ClassRule {
-    /// 1, 3 or 5; `None`: as many as the cluster has.
+    /// The number of replicas: 1, 3 or 5. `None` uses the cluster's number.
     pub replicas: Option<u8>,
-    /// The zones that may hold its chunks, sorted; empty: all.
+    /// The zones that may hold the class's chunks, sorted. An empty list allows all zones.
     pub zones: Vec<String>,
 }
 
 impl ClassRule {
-    /// Whether it means the same as `STANDARD`.
+    /// Whether the rule means the same as `STANDARD`.
     #[must_use]
     pub const fn is_standard(&self) -> bool {
         self.replicas.is_none() && self.zones.is_empty()
@@ -142,9 +142,9 @@ fn check_zone_count(zones: &[String]) -> Result<(), LayoutError> {
 pub struct StorageClass {
     /// Which class.
     pub name: ClassName,
-    /// What it means now.
+    /// The class's current number of replicas and zones.
     pub rule: ClassRule,
-    /// How many partitions it has. They follow those of the class or pool that was created before it.
+    /// How many partitions the class has. They follow those of the class or pool that was created before it.
     pub partitions: u32,
     /// The version that created these partitions. Members that joined then begin empty.
     pub since: Epoch,
@@ -161,8 +161,8 @@ pub struct ChunkPlacement {
 }
 
 impl ChunkPlacement {
-    /// The partition of a chunk. The random id of an earlier release may name a class by chance: as long as that class is
-    /// not defined, the chunk is where that release put it.
+    /// Returns the partition of a chunk. Earlier releases made fully random ids, which may carry a class's mark by chance. As
+    /// long as that class is not defined, such a chunk maps to the standard partition where that release put it.
     #[must_use]
     pub fn partition_of(&self, chunk: [u8; 16]) -> PartitionId {
         if let Some((first, count, _)) = self.pool_of(chunk) {
@@ -188,7 +188,8 @@ impl ChunkPlacement {
 }
 
 impl Layout {
-    /// P: the partitions that hold keys, and the chunks of no defined class. It is fixed when the cluster is made.
+    /// Returns the number of standard partitions, which is fixed when the cluster is created. They hold all keys, and the chunks
+    /// that belong to no defined class or pool.
     #[must_use]
     pub fn standard_partitions(&self) -> u32 {
         let classes = self.classes.iter().map(|class| class.partitions);
@@ -218,7 +219,7 @@ impl Layout {
         self.classes.iter().find(|class| class.name == name)
     }
 
-    /// The class that a partition belongs to; `None` for a standard partition, and in a pool.
+    /// Returns the class that a partition belongs to, or `None` if it is a standard partition or belongs to a pool.
     #[must_use]
     pub fn class_of(&self, partition: PartitionId) -> Option<&StorageClass> {
         let mut classes = self.class_starts();
@@ -227,7 +228,7 @@ impl Layout {
         })
     }
 
-    /// Whether a chunk names a class or a pool that only a newer layout can have defined.
+    /// Whether a chunk's id names a class or pool that this layout lacks. Only a newer layout can have defined it.
     #[must_use]
     pub fn lacks_class_of(&self, chunk: [u8; 16]) -> bool {
         ClassName::of_chunk(chunk).is_some_and(|name| self.class(name).is_none())
@@ -251,7 +252,8 @@ impl Layout {
         self.replicas > 1 && self.replicas_wanted(partition) == 1
     }
 
-    /// A class of which a disk holds the only replica of some partition, although standard partitions have more.
+    /// Returns a single-replica storage class that has a partition on `disk`, if there is one. Always returns `None` if the whole
+    /// cluster has only one replica.
     #[must_use]
     pub fn single_copies_on(&self, disk: DiskId) -> Option<ClassName> {
         let (at, _) = self.disk(disk)?;
@@ -283,7 +285,7 @@ impl Layout {
             .map_or_else(of_class, |pool| pool.since)
     }
 
-    /// Where chunks are.
+    /// Returns the mapping from chunk ids to partitions.
     #[must_use]
     pub fn chunk_placement(&self) -> ChunkPlacement {
         let mut classes = [None; NAMES.len()];
@@ -330,8 +332,8 @@ impl Layout {
     }
 }
 
-/// Gives a class its meaning, for the version after `layout`'s. The first definition creates the class's partitions. Later ones
-/// only change the rule, and the partitions follow by ordinary moves.
+/// Sets a class's rule, as part of building the next version of `layout`. The first definition creates the class's partitions.
+/// Later ones only change the rule, and the partitions follow by ordinary moves.
 pub(crate) fn define(
     layout: &mut Layout,
     name: ClassName,
@@ -347,6 +349,7 @@ pub(crate) fn define(
         zones: known_zones(layout, &rule.zones)?,
     };
     rule.check()?;
+
     pool::retire(layout, Some(name));
     if let Some(class) = layout.classes.iter_mut().find(|class| class.name == name) {
         class.rule = rule;
@@ -368,13 +371,13 @@ pub(crate) fn define(
     Ok(())
 }
 
-/// The zones, sorted and distinct, if each of them has a node.
+/// Returns `zones` sorted and without duplicates. Fails if there are too many, or if one has no node.
 pub(crate) fn known_zones(layout: &Layout, zones: &[String]) -> Result<Vec<String>, LayoutError> {
     let mut zones = zones.to_vec();
     zones.sort_unstable();
     zones.dedup();
     check_zone_count(&zones)?;
-    // Nodes without a zone have an empty one.
+    // Reject the empty name, which would match the nodes that have no zone.
     let is_known =
         |zone: &&String| !zone.is_empty() && layout.nodes.iter().any(|node| node.zone == **zone);
     if let Some(zone) = zones.iter().find(|zone| !is_known(zone)) {

@@ -20,10 +20,10 @@ pub struct Code {
 }
 
 impl Code {
-    /// The most fragments of a chunk.
+    /// The maximum number of fragments of a chunk.
     pub const WIDTH_MAX: u8 = 32;
 
-    /// The code k+m.
+    /// Creates the code with `k` data fragments and `m` parity fragments.
     ///
     /// # Errors
     /// A sentence with the limits, if the code is outside them.

@@ -38,15 +38,17 @@ use crate::id::{Epoch, Era};
 use crate::layout::{Layout, LayoutError};
 use crate::recover::first_version;
 
-/// A layout's place in the order of layouts: the era first, then the version.
+/// Returns the key by which layouts are ordered: the era first, then the version.
 #[must_use]
 pub fn place(layout: &Layout) -> (Era, u64) {
     (layout.era, layout.version)
 }
 
-/// Checks that a layout may follow another by a proposal: it is the next version of the same cluster and era, or the first of a
-/// newer era (`recover`), with the same partitions and the same or a higher feature level, and its control set stays, starts a
-/// change, finishes it, or reverts it.
+/// Checks that `next` may be proposed as the successor of `base`.
+///
+/// `next` must belong to the same cluster, and be either the next version or the first version of a newer era (see `recover`). It
+/// must keep the existing partitions, and must not lower the feature level. It may keep the control set, or start, finish or
+/// revert a change of that set.
 ///
 /// # Errors
 /// The rule that is broken.
@@ -63,6 +65,7 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     } else if base.version.checked_add(1) != Some(next.version) {
         return fail("the version of the next layout must be exactly one higher");
     }
+
     if !next.keeps_partitions_of(base) {
         return fail("the number of partitions cannot change, except by a new storage class");
     }
@@ -70,6 +73,7 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     if next.level < base.level {
         return fail("the feature level cannot be lowered: stored data would become unreadable");
     }
+
     let (was, was_before) = ControlSets::ids(base);
     let (is, is_before) = ControlSets::ids(next);
     let is_same = is == was && is_before == was_before;
@@ -81,6 +85,7 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
             "the control set must change in two steps: first the old and new sets together, then the new set alone",
         );
     }
+
     let epoch = if is == was {
         base.control_epoch
     } else {

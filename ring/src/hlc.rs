@@ -71,8 +71,8 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// How many milliseconds its stamps may run ahead of the wall clock because peers sent later ones: as far as the promise
-    /// horizon of a correct clock reaches.
+    /// How many milliseconds the clock may run ahead of the wall clock in order to follow its peers. This is enough to pass the
+    /// promise horizon, which a disk with a correct clock records slightly in the future.
     pub const REACH_MS: u64 = 1_500;
 
     /// A stamp greater than every earlier one of this clock and not before `now_ms`.
@@ -86,9 +86,9 @@ impl Clock {
         self.last = self.last.max(seen);
     }
 
-    /// Falls back to the wall clock if the stamps are out of [reach](Clock::REACH_MS) of it, and returns whether it did. That
-    /// means the wall clock was wrong and has been corrected. Some stamps may repeat, so anything that relies on their uniqueness
-    /// needs a new identifier from now on.
+    /// Resets this clock to the wall clock if it is more than [`Clock::REACH_MS`] ahead, and returns whether it did. This happens
+    /// after a fast wall clock has been corrected. Stamps may then repeat, so a caller that needs them to be unique must pair
+    /// them with a new identifier.
     pub fn fall_back(&mut self, now_ms: u64) -> bool {
         let now = Timestamp::from_ms(now_ms);
         let is_ahead = self.last > now.plus_ms(Self::REACH_MS);

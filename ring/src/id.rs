@@ -79,13 +79,13 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// The layout version that last changed a row (or, for a member, the one at which it joined).
+/// The layout version that last changed a partition's members, or at which a member joined.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]
 pub struct Epoch(pub u64);
 
-/// Raised by `unsafe-recover` only; frames of an older era are refused.
+/// A counter that only `unsafe-recover` raises. Messages from an older era are refused.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]
@@ -97,7 +97,7 @@ pub struct Era(pub u32);
 )]
 pub struct Generation(pub u64);
 
-/// An index shard of a bucket, `0..K`.
+/// The number of a shard: one of the parts into which a bucket's keys are hashed.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]

@@ -34,13 +34,13 @@ mod bytes;
 pub struct Layout {
     /// The cluster that this layout belongs to.
     pub cluster: ClusterId,
-    /// Raised by `unsafe-recover` only.
+    /// The era, a counter that only `unsafe-recover` raises.
     pub era: Era,
     /// Incremented by every change, starting at 1.
     pub version: u64,
     /// N, the replicas that a partition is meant to have: 1, 3 or 5.
     pub replicas: u8,
-    /// Which stored forms may be written: those that every process can read. Never decreases.
+    /// The feature level, which limits writes to the stored formats that every process can read. Never decreases.
     pub level: Level,
     /// The version that last changed the control set.
     pub control_epoch: Epoch,
@@ -60,71 +60,72 @@ pub struct Layout {
     pub classes: Vec<StorageClass>,
     /// Every erasure-coded pool that the cluster has ever had, by number.
     pub pools: Vec<Pool>,
-    /// The nodes and gateways whose certificates no longer count.
+    /// The nodes and gateways whose certificates are revoked.
     pub revoked: BTreeSet<NodeId>,
 }
 
 /// A storage node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeEntry {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Its human-readable name.
+    /// The node's human-readable name.
     pub name: String,
-    /// The address of its internode listener: `host:port`.
+    /// The address of the node's internode listener: `host:port`.
     pub address: String,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: String,
-    /// Whether it takes part.
+    /// Whether the node is in service, in maintenance or out.
     pub standing: NodeStanding,
 }
 
-/// Whether a node takes part.
+/// Whether a node is in service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum NodeStanding {
-    /// It does.
+    /// The node is in service.
     #[default]
     In,
-    /// It is in maintenance: it keeps its partitions however long it is silent.
+    /// The node is in maintenance: it keeps its partitions however long it is silent.
     Maintenance,
-    /// It was silent for too long, so its partitions move to other nodes. It is marked in again when it returns.
+    /// The node was silent for too long, so its partitions move to other nodes. It is marked in again when it returns.
     Out,
 }
 
-/// Whether a disk takes part.
+/// Whether a disk is in service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum DiskStanding {
-    /// It does.
+    /// The disk is in service.
     #[default]
     In,
-    /// It is lost, or its identity has ended. Its partitions move to other disks, and it never returns under this id.
+    /// The disk is lost or can no longer be trusted. Its partitions move to other disks, and it never returns under this id.
     Out,
 }
 
 /// A disk of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskEntry {
-    /// Its id.
+    /// The disk's id.
     pub id: DiskId,
-    /// Index of its node.
+    /// Index of the disk's node.
     pub node: u16,
-    /// Its weight, in bytes, as set by an operator. A disk of weight 0 holds nothing: it is new, or drained.
+    /// The disk's weight, in bytes, as set by an operator. A disk of weight 0 holds nothing: it is new, or drained.
     pub capacity_bytes: u64,
     /// The weight before the last change that an operator applied: an abort puts it back.
     pub capacity_before_bytes: u64,
-    /// The size that it reported when it joined, in bytes.
+    /// The size that the disk reported when it joined, in bytes.
     pub size_bytes: u64,
-    /// Whether it takes part.
+    /// Whether the disk is in service.
     pub standing: DiskStanding,
-    /// Its latest boot that may vote; `None` if it has not started yet. A disk that does not know this id is an old copy.
+    /// The id of the disk's latest start that was allowed to vote, or `None` if it has not started yet. The disk stores this id
+    /// too, so a disk that lacks it must be an old copy, such as a backup.
     pub boot: Option<BootId>,
-    /// The version at which it was found to be an old copy and started over: its identities in rows that it joined at or before
-    /// this version have ended. 0 if it never did.
+    /// The layout version at which the disk's replicas were last given up, for example because it was an old copy, or 0 if they
+    /// never were. Its replicas that joined at or before this version may no longer vote.
     pub given_up: Epoch,
 }
 
 impl NodeEntry {
-    /// A node that takes part.
+    /// Creates the entry of a node that is in service.
     #[must_use]
     pub fn new(id: NodeId, name: String, address: String, zone: String) -> Self {
         Self {
@@ -138,7 +139,7 @@ impl NodeEntry {
 }
 
 impl DiskEntry {
-    /// A disk that takes part with its whole size as weight.
+    /// Creates the entry of a disk that is in service, with its whole size as its weight.
     #[must_use]
     pub const fn new(id: DiskId, node: u16, capacity_bytes: u64) -> Self {
         Self {
@@ -231,7 +232,7 @@ impl Members {
 pub struct Member {
     /// Index into the layout's disks.
     pub disk: u16,
-    /// The layout version at which it joined the row. With the disk's id it is the replica's identity.
+    /// The layout version at which the disk joined the row. With the disk's id it is the replica's identity.
     pub joined: Epoch,
 }
 
@@ -266,7 +267,7 @@ impl From<String> for LayoutError {
 impl core::error::Error for LayoutError {}
 
 impl Layout {
-    /// The greatest N.
+    /// The maximum number of replicas of a partition.
     pub const MAX_REPLICAS: usize = 5;
     /// The most nodes that a layout may have.
     pub const MAX_NODES: usize = 65_535;
@@ -275,7 +276,7 @@ impl Layout {
     /// The most standard partitions that a layout may have.
     pub const MAX_PARTITIONS: usize = 65_536;
 
-    /// The start of a layout: version 1 at the first feature level, with the first node as its control set.
+    /// Creates an empty layout: version 1 at the first feature level, with the first node as its control set.
     ///
     /// It fails [`Layout::check`] until the caller has added nodes, disks and rows.
     #[must_use]
@@ -333,9 +334,10 @@ impl Layout {
         }
     }
 
-    /// The members that must copy a moving partition before the move may end: the newcomers, or the whole new set if the two
-    /// sets differ in size, because their majorities need not intersect then (docs/internals/design/moves.md). Empty if it is not
-    /// moving.
+    /// Returns the members that must copy a moving partition before the move may end, or nothing if it is not moving.
+    ///
+    /// These are normally just the newcomers. If the number of members changes, all of the new set must copy, because an old and
+    /// a new majority need not overlap then (docs/internals/design/moves.md).
     #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {
@@ -385,7 +387,7 @@ impl Layout {
         self.rows.iter().any(|row| row.holders().any(is_own))
     }
 
-    /// Whether a member's disk and node take part, and its identity has not ended.
+    /// Whether a member still counts: neither its disk nor its node is out, and its replica has not been given up.
     #[must_use]
     pub fn takes_part(&self, member: &Member) -> bool {
         let entry = self.disks.get(usize::from(member.disk));
@@ -396,9 +398,11 @@ impl Layout {
         })
     }
 
-    /// Whether every partition that a disk votes on keeps a majority, or k members, on other disks that take part. If not, giving
-    /// up the disk gives up data, which a person must decide. Storage classes with one replica do not count: every disk holds
-    /// some of their only copies, so no lost disk could ever be replaced.
+    /// Whether every partition on `disk` could be rebuilt from its other members. That takes a majority, or k members if it is
+    /// coded. Otherwise giving up the disk loses data, which a person must decide.
+    ///
+    /// Storage classes with one replica are ignored. Every disk holds some of their only copies, so no lost disk could ever be
+    /// replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
@@ -420,6 +424,7 @@ impl Layout {
             let (disk, joined) = (entry.map(|entry| entry.id), member.joined);
             disk.is_some_and(|disk| !has_lost(PartitionId(partition), Replica { disk, joined }))
         };
+
         (0_u32..).zip(&self.rows).all(|(partition, row)| {
             let deciding = row.deciders();
             let others = deciding.iter().filter(|member| !holds(member));
@@ -498,6 +503,7 @@ impl Layout {
         if self.nodes.len() > Self::MAX_NODES || self.disks.len() > Self::MAX_DISKS {
             return fail("too many nodes or disks");
         }
+
         let node_ids: BTreeSet<_> = self.nodes.iter().map(|node| node.id).collect();
         let disk_ids: BTreeSet<_> = self.disks.iter().map(|disk| disk.id).collect();
         if node_ids.len() != self.nodes.len() || disk_ids.len() != self.disks.len() {
@@ -507,6 +513,7 @@ impl Layout {
         if !self.disks.iter().all(|disk| is_node(disk.node)) {
             return fail("a disk names a node that is not listed");
         }
+
         let control: BTreeSet<_> = self.control.iter().copied().collect();
         if control.len() != self.control.len() || !matches!(control.len(), 1 | 3 | 5) {
             return fail("the control set is not 1, 3 or 5 distinct nodes");
@@ -521,6 +528,7 @@ impl Layout {
         if !before.iter().all(|index| is_node(*index)) {
             return fail("the control set before the change names a node that is not listed");
         }
+
         if self.version == 0 || !matches!(self.replicas, 1 | 3 | 5) {
             return fail("the version is 0, or the number of replicas is not 1, 3 or 5");
         }
@@ -537,6 +545,7 @@ impl Layout {
         if self.control_epoch.0 > self.version {
             return fail("the control set's epoch is above the layout's version");
         }
+
         for (number, row) in (0..).zip(&self.rows) {
             let sizes = match self.pool_of(PartitionId(number)) {
                 None => 1..=Self::MAX_REPLICAS,

@@ -1,9 +1,10 @@
-//! Sums over what replicas hold, so that they can compare it without listing it (docs/internals/design/repair.md: anti-entropy).
+//! Checksums that let replicas compare their contents without listing them (docs/internals/design/repair.md: anti-entropy).
 //!
-//! A partition has a tree of two levels for its rows and one for its chunks: [`LEAVES`] sums under their total. A sum is kept up
-//! to date with every change (an entry's term is added on insertion and subtracted on removal), so it needs no reads; addition is
-//! commutative, so the order of changes does not matter. SipHash with fixed keys, as in [`crate::placement`]: the sums are
-//! exchanged between releases and can never change. Different sets have equal sums with a probability of 2^-64.
+//! A partition has one tree for its rows and one for its chunks. Each has two levels: [`LEAVES`] sums, and their total. An
+//! entry's hash, its *term*, is added to one sum on insertion and subtracted on removal. So updates need no reads, and their
+//! order does not matter. Different sets have equal sums with a probability of 2^-64.
+//!
+//! The hash is SipHash with fixed keys, as in [`crate::placement`]. It can never change, because different releases compare sums.
 
 use crate::ballot::Ballot;
 use crate::piece::{Piece, PieceId};
@@ -11,7 +12,7 @@ use core::hash::Hasher;
 use core::ops::Range;
 use siphasher::sip::SipHasher24;
 
-/// Leaves of a tree.
+/// The number of leaves in a tree.
 pub const LEAVES: usize = 32;
 /// In a pool's partition, the leaves of fragments.
 pub const FRAGMENT_LEAVES: Range<usize> = 0..16;
@@ -23,17 +24,17 @@ pub const WHOLE_LEAF: usize = LEAVES - 1;
 const ROW_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 4);
 const CHUNK_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 5);
 
-/// The leaf of an entry, 0 to [`LEAVES`] − 1, and what it adds there.
+/// What one row or chunk contributes to a tree of checksums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
-    /// Which leaf.
+    /// The index of the entry's leaf, below [`LEAVES`].
     pub leaf: usize,
-    /// What to add.
+    /// The hash to add to that leaf's sum.
     pub value: u64,
 }
 
-/// The term of a row: its key's bytes, in any form that is the same on all replicas, and its accepted ballot. The leaf depends on
-/// the key alone.
+/// Returns a row's contribution to the checksums: a hash of its key and accepted ballot. The leaf depends on the key alone. All
+/// replicas must encode `key` in the same way.
 #[must_use]
 pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
@@ -54,7 +55,8 @@ pub fn row_leaf(key: &[u8]) -> usize {
     leaf_of(hasher.finish())
 }
 
-/// The term of a chunk, or of a piece. The fragments of a chunk share a leaf, and their values differ by [`fragment_factor`].
+/// Returns the contribution of a chunk or fragment to the checksums. All fragments of a chunk use the same leaf, and the chunk's
+/// hash multiplied by their [`fragment_factor`].
 #[must_use]
 pub fn chunk_term(id: [u8; 16]) -> Term {
     let Some(id) = PieceId::parse(id) else {
@@ -72,8 +74,10 @@ pub fn chunk_term(id: [u8; 16]) -> Term {
     Term { leaf, value }
 }
 
-/// What a fragment's value is multiplied by. If two members hold their own fragments of the same chunks, their sums are equal once
-/// each is multiplied by the other's factor. It is odd, so multiplying loses no bits.
+/// Returns the factor by which the fragment with this index multiplies its chunk's hash. It is odd, so multiplying loses no bits.
+///
+/// This lets two members compare different fragments: if they cover the same chunks, their sums are equal once each is multiplied
+/// by the other's factor.
 #[must_use]
 pub fn fragment_factor(index: u8) -> u64 {
     2 * u64::from(index) + 1
@@ -90,7 +94,7 @@ fn hashed_term(chunk: [u8; 16]) -> Term {
 }
 
 fn leaf_of(hash: u64) -> usize {
-    // The top bits: the whole hash is the value of a chunk's term, and its low bits may be anything else's.
+    // The top five bits of the hash select one of the 32 leaves.
     usize::try_from(hash >> 59).unwrap_or(0)
 }
 
@@ -176,7 +180,7 @@ mod tests {
         }
     }
 
-    /// Golden, computed by an independent implementation of SipHash-2-4: replicas of different releases compare these.
+    /// Replicas of different releases compare these values. An independent implementation of SipHash-2-4 computed them.
     #[test]
     fn the_terms_never_change() {
         let term = |key: &[u8], time| {

@@ -12,7 +12,7 @@ use crate::merkle::chunk_term;
 
 /// How many pools a cluster can create in its life.
 pub const POOLS_MAX: u8 = 1 << FIELD_BITS;
-/// The widest code.
+/// The maximum number of fragments of a chunk.
 pub const FRAGMENTS_MAX: u8 = 32;
 
 const FIELD_BITS: u32 = 6;
@@ -34,7 +34,7 @@ pub enum Piece {
     Small,
 }
 
-/// The id of a piece. A whole copy has the id that the manifest names.
+/// The id of a fragment or whole copy of a pool's chunk. A whole copy has the chunk's own id, which the object's manifest lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PieceId {
     random: u128,
@@ -53,7 +53,7 @@ impl PieceId {
         }
     }
 
-    /// `None` if the id names no pool.
+    /// Decodes a stored id. Returns `None` if it does not belong to a pool.
     #[must_use]
     pub fn parse(id: [u8; 16]) -> Option<Self> {
         let bits = u128::from_be_bytes(id);
@@ -106,7 +106,7 @@ impl PieceId {
         self.with(Piece::Fragment(index))
     }
 
-    /// The id that the manifest names.
+    /// Returns the id of the chunk that this piece belongs to, as the object's manifest lists it.
     #[must_use]
     pub const fn chunk(self) -> Self {
         match self.piece {
@@ -126,7 +126,8 @@ impl PieceId {
     }
 }
 
-/// The slots that keep the small chunks of a leaf. All chunks of a leaf share them, so that their members can compare sums.
+/// Returns the slots that store the small, uncoded chunks of one leaf of the checksum tree. All chunks of a leaf use the same
+/// slots, so that those members can compare the leaf's sum.
 pub fn slots_of_leaf(
     leaf: usize,
     partition: PartitionId,
@@ -137,7 +138,7 @@ pub fn slots_of_leaf(
     (0..width).cycle().skip(first).take(usize::from(parity) + 1)
 }
 
-/// The id that the manifest names, for the id of a piece or of any other chunk.
+/// Returns the id of the chunk that a fragment belongs to. Any other id is returned unchanged.
 #[must_use]
 pub fn chunk_of(id: [u8; 16]) -> [u8; 16] {
     PieceId::parse(id).map_or(id, |piece| piece.chunk().to_bytes())

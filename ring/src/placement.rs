@@ -20,8 +20,10 @@ fn hash(domain: (u64, u64), parts: &[&[u8]]) -> u64 {
     hasher.finish()
 }
 
-/// The index shard of a key in a bucket of `shard_count` shards (1 or more). No key contains a NUL: a name that starts with a
-/// key and a NUL belongs to that key, and is in its shard.
+/// Returns the shard of a key in a bucket of `shard_count` shards (1 or more).
+///
+/// Only the bytes before the first NUL are hashed. Object keys contain no NUL, so an internal name of the form `key NUL suffix`
+/// lands in the same shard as its key.
 #[must_use]
 pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
     let key = core::ffi::CStr::from_bytes_until_nul(key).map_or(key, |own| own.to_bytes());
@@ -79,8 +81,8 @@ mod tests {
         [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15],
     ];
 
-    /// Computed once by an independent implementation of SipHash-2-4, which was itself held against the vector
-    /// of the paper's appendix A. They are part of the format: a change here orphans every stored key.
+    /// An independent implementation of SipHash-2-4, checked against the vector in the paper's appendix A, computed these values.
+    /// They are part of the format: a change would make every stored key unreachable.
     #[test]
     fn shards_stay_where_they_are_for_ever() {
         let long = [b'k'; 1024];

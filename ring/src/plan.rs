@@ -16,13 +16,14 @@ use alloc::vec::Vec;
 pub struct Preview {
     /// The layout once all moves are done.
     pub outcome: Layout,
-    /// Partitions with a member that changes.
+    /// The number of partitions whose members change.
     pub partitions: u64,
     /// Replicas to create.
     pub replicas: u64,
     /// The fewest new replicas that could reach the outcome's balance: the sum of the disks' shortfalls from their shares.
     pub replicas_least: u64,
-    /// Replicas that a repair, a drain or a higher N needs, but that no disk has room for. They are not among `replicas`.
+    /// The number of replicas that no disk has room for, although a repair, a drain or a higher replica count needs them. They
+    /// are not included in `replicas`.
     pub replicas_without_room: u64,
     /// Bytes to be copied.
     pub bytes: u64,
@@ -30,28 +31,28 @@ pub struct Preview {
     pub busiest_node_bytes: u64,
     /// The effect on each disk, in the order of the outcome's disks.
     pub disks: Vec<DiskPreview>,
-    /// The current placement, measured against the changed tables.
+    /// The quality of the current placement, measured against the new weights and zones.
     pub before: Standing,
-    /// The final placement.
+    /// The quality of the placement once all moves are done.
     pub after: Standing,
 }
 
 /// The effect on one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskPreview {
-    /// Which one.
+    /// The disk's id.
     pub disk: DiskId,
-    /// Partitions that it holds now.
+    /// Partitions that the disk holds now.
     pub partitions_before: u64,
-    /// Partitions that it will hold.
+    /// Partitions that the disk will hold.
     pub partitions_after: u64,
-    /// Bytes that it receives.
+    /// Bytes that the disk receives.
     pub bytes_in: u64,
-    /// Bytes that it gives up.
+    /// Bytes that the disk gives up.
     pub bytes_out: u64,
-    /// Bytes that it will hold.
+    /// Bytes that the disk will hold.
     pub bytes_after: u64,
-    /// Bytes of its share that it has no room for.
+    /// Bytes of the disk's share that it has no room for.
     pub bytes_without_room: u64,
 }
 
@@ -66,9 +67,9 @@ pub struct Standing {
     pub nodes: u64,
     /// The fewest distinct zones that a partition has.
     pub zones: u64,
-    /// The most distinct zones that its disks with a weight could give each partition.
+    /// The most zones that a partition could span, given the disks that have a weight.
     pub zones_possible: u64,
-    /// Partitions with fewer members than N, or members on disks that are out.
+    /// The number of partitions that have too few members on disks that are in service.
     pub incomplete: u64,
 }
 
@@ -90,6 +91,7 @@ fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
         lost: &[],
         silent: &[],
     };
+
     let mut made = under_way(&layout).len();
     for _ in 0..STEPS_MAX {
         if let Some(next) = settle(&layout, |_| true) {
@@ -104,8 +106,8 @@ fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
     wide(made)
 }
 
-/// Simulates what `after` asks for. `before` is the current layout, `after` its successor with a change (or `before` itself,
-/// for the moves in progress); `bytes_of` gives the size of a replica of a partition.
+/// Simulates all moves that `after` leads to. `before` is the current layout, and `after` is its successor with a change. Pass
+/// the same layout twice to preview the moves in progress. `bytes_of` gives the size of one replica of a partition.
 #[must_use]
 pub fn preview(before: &Layout, after: &Layout, bytes_of: impl Fn(PartitionId) -> u64) -> Preview {
     simulate(before, after, bytes_of, Space::default())
@@ -126,6 +128,7 @@ pub fn preview_in(before: &Layout, after: &Layout, space: &Space) -> Preview {
     if !unlimited.disks.iter().any(is_tight) {
         return unlimited;
     }
+
     let mut limited = simulate(before, after, bytes_of, space.frozen());
     limited.replicas_least = limited.replicas_least.min(limited.replicas);
     limited.replicas_without_room =
@@ -139,7 +142,7 @@ pub fn preview_in(before: &Layout, after: &Layout, space: &Space) -> Preview {
     limited
 }
 
-/// How many members the rows lack on disks with a weight.
+/// Counts the replicas that are missing, or that are still on disks without a weight.
 fn unplaced(layout: &Layout) -> u64 {
     let weighs = |disk: u16| layout.weight_bytes(&layout.disks[usize::from(disk)]) > 0;
     let lacking = (0..layout.partition_count()).filter_map(|number| {
@@ -182,6 +185,7 @@ fn simulate(
     for member in created.flat_map(Row::wanted) {
         loads[usize::from(member.disk)] += 1;
     }
+
     let mut bytes_in = vec![0_u64; layout.disks.len()];
     let mut made = 0;
     let limits = Limits {
@@ -212,6 +216,7 @@ fn simulate(
         }
     }
     layout.is_balancing_paused = after.is_balancing_paused;
+
     let least = wanted.iter().zip(&loads);
     let least: usize = least.map(|(share, load)| share.saturating_sub(*load)).sum();
     let bytes_out = bytes_out(before, &layout, &bytes_of);
@@ -223,12 +228,14 @@ fn simulate(
             *held = held.saturating_add(bytes_of(PartitionId(number)));
         }
     }
+
     let mut of_node = vec![0_u64; layout.nodes.len()];
     for (disk, bytes) in layout.disks.iter().zip(&bytes_in) {
         if let Some(sum) = of_node.get_mut(usize::from(disk.node)) {
             *sum = sum.saturating_add(*bytes);
         }
     }
+
     Preview {
         partitions: wide(changed(before, &layout)),
         replicas: made,
@@ -259,7 +266,8 @@ fn under_way(layout: &Layout) -> Vec<(PartitionId, usize)> {
     .collect()
 }
 
-/// How many partitions each disk of `layout` is a member of in `before`, which may number disks differently.
+/// Returns how many partitions each disk holds in `before`. The result is indexed like the disks of `layout`, whose order may
+/// differ.
 fn loads(before: &Layout, layout: &Layout) -> Vec<usize> {
     let place: Vec<Option<usize>> = before
         .disks
@@ -289,7 +297,7 @@ fn changed(before: &Layout, after: &Layout) -> usize {
         .count()
 }
 
-/// What each disk gives up.
+/// Returns how many bytes move off each disk.
 fn bytes_out(before: &Layout, after: &Layout, bytes_of: &impl Fn(PartitionId) -> u64) -> Vec<u64> {
     let mut out = vec![0_u64; after.disks.len()];
     for (number, (was, is)) in before.rows.iter().zip(&after.rows).enumerate() {
@@ -335,8 +343,8 @@ fn disk_previews(
         .collect()
 }
 
-/// How even the standard partitions are, and how far apart their copies; `incomplete` counts those of storage classes too. Moving
-/// rows count with their new members.
+/// Measures how evenly the standard partitions are spread, and over how many nodes and zones. `incomplete` also counts the
+/// partitions of classes and pools. Moves are treated as finished.
 #[must_use]
 pub fn standing(layout: &Layout) -> Standing {
     let mut sections = layout.sections().map(|it| standing_of_section(&it.layout));
@@ -354,6 +362,7 @@ fn standing_of_section(layout: &Layout) -> Standing {
     let loads = loads(layout, layout);
     let total: u128 = weights.iter().map(|weight| u128::from(*weight)).sum();
     let all: u128 = loads.iter().map(|load| u128::from(wide(*load))).sum();
+
     let mut standing = Standing {
         nodes: u64::MAX,
         zones: u64::MAX,
@@ -367,6 +376,7 @@ fn standing_of_section(layout: &Layout) -> Standing {
         let share = u128::from(wide(share));
         standing.off_share = standing.off_share.max(deviation(load, share));
     }
+
     for row in &layout.rows {
         let (mut nodes, mut zones) = (BTreeSet::new(), BTreeSet::new());
         let mut usable = 0_usize;
@@ -385,6 +395,7 @@ fn standing_of_section(layout: &Layout) -> Standing {
         standing.zones = standing.zones.min(wide(zones.len()));
         standing.incomplete += u64::from(usable < usize::from(layout.replicas));
     }
+
     standing.zones_possible = zones_possible(layout, &weights);
     standing
 }
@@ -418,7 +429,7 @@ mod tests {
     use crate::topology::{DiskSpec, NodeSpec, Topology};
     use alloc::format;
 
-    /// Nodes of two disks each, in zones in turn.
+    /// Builds a cluster of nodes with two disks each, assigned to the zones in turn.
     fn layout(nodes: u128, zones: u128, replicas: u8, partitions: u32) -> Layout {
         let nodes: Vec<NodeSpec> = (1..=nodes)
             .map(|number| NodeSpec {
@@ -466,12 +477,12 @@ mod tests {
             (sum.0 + disk.bytes_in, sum.1 + disk.bytes_out)
         });
         assert_eq!((ins, outs), (plan.bytes, plan.bytes));
-        // By the weights that it will have, the newcomer lacks all of its share.
+        // Measured against the new weights, the new node starts 100 % below its share.
         assert!(plan.before.off_share >= 10_000 && plan.after.off_share < 200);
         assert!(plan.before.off_weight >= 10_000 && plan.after.off_weight < 200);
         assert_eq!((plan.after.zones, plan.after.zones_possible), (1, 1));
         assert_eq!((plan.after.nodes, plan.after.incomplete), (3, 0));
-        // Nothing was touched, and nothing is left to do.
+        // No move is under way in the outcome, and none is left to start.
         assert!(plan.outcome.rows.iter().all(|row| !row.is_joint()));
         assert_eq!(preview(&plan.outcome, &plan.outcome, |_| 7).replicas, 0);
     }
@@ -506,7 +517,7 @@ mod tests {
         let moved = preview(&layout, &drained, |_| 0).replicas;
         assert!(moved > 0);
         assert_eq!(paused_moves(&drained), moved);
-        // What is lost is made anew all the same.
+        // Lost replicas are rebuilt even while balancing is paused.
         layout.nodes[0].standing = NodeStanding::Out;
         assert!(preview(&layout, &layout, |_| 0).replicas > 0);
         assert_eq!(paused_moves(&layout), 0);
@@ -524,8 +535,7 @@ mod tests {
         let plan = preview(&before, &after, |_| 1);
         assert_eq!((plan.before.zones, plan.after.zones), (3, 2));
         assert_eq!((plan.after.nodes, plan.after.zones_possible), (3, 2));
-        // Out, and one disk to take its place: the plan says which partitions stay incomplete, for they have that
-        // disk already.
+        // A node is out, and only one disk can take its partitions. Those that are already on that disk stay incomplete.
         let mut lost = layout(3, 3, 3, 64);
         lost.nodes[0].standing = NodeStanding::Out;
         set_weights(&mut lost, 1, 0);

@@ -46,44 +46,44 @@ impl PoolId {
 /// A pool in the layout. Only its zones and its state ever change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Pool {
-    /// Its number.
+    /// The pool's number.
     pub id: PoolId,
-    /// The class that it was created for; `None` for `STANDARD`.
+    /// The class that the pool was created for; `None` for `STANDARD`.
     pub class: Option<ClassName>,
-    /// Its code.
+    /// The pool's code.
     pub code: Code,
-    /// The zones that may hold its chunks, sorted; empty: all.
+    /// The zones that may hold the pool's chunks, sorted. An empty list allows all zones.
     pub zones: Vec<String>,
-    /// Its first partition.
+    /// The pool's first partition.
     pub first: u32,
-    /// How many partitions it has.
+    /// How many partitions the pool has.
     pub partitions: u32,
-    /// The version that created them. Members that joined then begin empty.
+    /// The layout version that created the pool's partitions. Members that joined then begin empty.
     pub since: Epoch,
-    /// Whether it is still in use.
+    /// Whether the pool is still in use.
     pub state: PoolState,
 }
 
-/// Where a pool is in its life. The order is stored.
+/// The stage of a pool's life. The variants are stored by position, so never reorder them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PoolState {
-    /// Its class's new chunks go here.
+    /// The pool receives the new chunks of its storage class.
     Current,
     /// New chunks go elsewhere. Writes that have already begun may finish.
     Retired,
-    /// It was seen empty, and no more writes are acknowledged in it.
+    /// The pool was seen empty, and no more writes are acknowledged in it.
     Closed,
-    /// It was still empty after it was closed. Its rows have no members.
+    /// The pool was still empty after it was closed. Its rows have no members.
     Dropped,
 }
 
 impl Pool {
-    /// Its partitions.
+    /// The pool's partitions.
     pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (self.first..self.end()).map(PartitionId)
     }
 
-    /// S3's name for its class.
+    /// S3's name for the pool's class.
     #[must_use]
     pub fn class_name(&self) -> &'static str {
         self.class.map_or(class::STANDARD, ClassName::as_str)
@@ -100,7 +100,7 @@ impl fmt::Display for Pool {
     }
 }
 
-/// The partitions that a chunk belongs to.
+/// The group of partitions in which a chunk is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChunkHome {
     /// The standard partitions.
@@ -131,7 +131,8 @@ impl ChunkHome {
 }
 
 impl Layout {
-    /// Where new chunks of a class go; `None` is `STANDARD`. A class without a meaning of its own follows `STANDARD`.
+    /// Returns where the new chunks of a class go. Pass `None` for `STANDARD`. A class without its own code or rule follows
+    /// `STANDARD`.
     #[must_use]
     pub fn home_for(&self, class: Option<ClassName>) -> ChunkHome {
         let is_current = |pool: &&Pool| pool.class == class && pool.state == PoolState::Current;
@@ -186,8 +187,8 @@ impl Layout {
         Some(self.pool_of(partition)?.code)
     }
 
-    /// How many of a partition's `members` are needed to rebuild the others: a majority, or k. A coded partition that a recovery
-    /// left with fewer needs all that are left.
+    /// Returns how many of a partition's `members` are needed to rebuild the others: a majority, or k if it is coded. If
+    /// `unsafe-recover` left a coded partition with fewer than k members, all of them are needed.
     pub fn sources_min(&self, partition: PartitionId, members: &[Member]) -> usize {
         self.code_of(partition)
             .map_or(majority(members.len()), |code| {

@@ -1,19 +1,19 @@
 //! Quorums: a majority, or a majority of each of two sets while a partition moves (docs/internals/design/placement.md and
 //! register.md).
 //!
-//! Replies are counted once per replica identity, separately in each half. Everything that the design calls a "majority" goes
-//! through [`Tally`].
+//! Replies are counted once per replica, separately in each *half*: the old members and the new ones. Everything that the design
+//! calls a "majority" goes through [`Tally`].
 
 use crate::id::{DiskId, Epoch};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The identity of a replica: a disk as a member of a row. A disk that rejoins is a different replica.
+/// The identity of a replica: a disk as a member of a partition. A disk that rejoins is a different replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Replica {
     /// The disk.
     pub disk: DiskId,
-    /// The layout version at which it joined the row.
+    /// The layout version at which the disk joined the partition.
     pub joined: Epoch,
 }
 
@@ -29,7 +29,7 @@ pub struct QuorumRule {
 pub enum Verdict {
     /// Undecided: it can still go either way.
     Pending,
-    /// A majority (of each half) said yes.
+    /// A majority said yes. During a move, that means a majority of both the old and the new members.
     Reached,
     /// Too many said no for a majority to be reached.
     Impossible,
@@ -54,7 +54,7 @@ impl QuorumRule {
         }
     }
 
-    /// Every replica to ask, once each, those of the old half first.
+    /// Returns every replica to ask, once each. During a move, the old members come first.
     #[must_use]
     pub fn members(&self) -> Vec<Replica> {
         let mut members = self.old.clone();
@@ -78,14 +78,14 @@ impl QuorumRule {
         self.new.is_some()
     }
 
-    /// The members of the new half that are not in the old one; none unless the partition is moving.
+    /// Returns the members that a move adds, or nothing if the partition is not moving.
     #[must_use]
     pub fn newcomers(&self) -> Vec<Replica> {
         let new = self.new.iter().flatten();
         new.filter(|one| !self.old.contains(one)).copied().collect()
     }
 
-    /// Whether `yes`, a predicate over replicas, holds for a majority of each half.
+    /// Whether `yes` is true for a majority of the members. During a move, it must be for both the old and the new members.
     #[must_use]
     pub fn holds(&self, mut yes: impl FnMut(Replica) -> bool) -> bool {
         self.halves().all(|half| {
@@ -94,16 +94,18 @@ impl QuorumRule {
         })
     }
 
-    /// Whether a value may have been chosen, given that only members that satisfy `may` can have accepted it. While a partition
-    /// moves, only the old members are considered: what they chose before counts. `full` is the size of a full row; a smaller
-    /// one is what a recovery left of it, and can rule nothing out.
+    /// Whether a value may have been chosen, if only the members that satisfy `may` can have accepted it. During a move, only the
+    /// old members count, because they may have chosen it before the move began.
+    ///
+    /// `full` is the number of replicas that the partition should have. With fewer members, the answer is always yes: a recovery
+    /// has removed members that may have accepted the value.
     #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {
         let count = self.old.iter().filter(|replica| may(**replica)).count();
         self.old.len() < full || count >= majority(self.old.len())
     }
 
-    /// How many members a majority of the larger half has.
+    /// Returns the size of a majority. During a move, this refers to the larger of the old and the new set.
     #[must_use]
     pub fn size(&self) -> usize {
         self.halves()
@@ -176,7 +178,7 @@ impl Tally {
         &self.yes
     }
 
-    /// Where the count stands.
+    /// Returns whether a majority has said yes, or still can.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         if self.rule.holds(|replica| self.yes.contains(&replica)) {

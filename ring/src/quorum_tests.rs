@@ -4,7 +4,7 @@
 use super::*;
 use alloc::vec;
 
-/// `a` is a disk, `a!` the same disk joined anew.
+/// Parses a replica: `a` is a disk, and `a!` is the same disk after it has rejoined.
 fn replica(word: &str) -> Replica {
     let mut letters = word.chars();
     let letter = letters.next().unwrap().to_ascii_lowercase();
@@ -68,7 +68,7 @@ fn members_are_asked_once_each_old_half_first() {
     );
 }
 
-/// Every set of members that a rule is content with.
+/// Returns every set of members that is a quorum under `rule`.
 fn quorums(rule: &QuorumRule) -> Vec<Vec<Replica>> {
     let members = rule.members();
     let subsets = 0..1_u32 << members.len();

@@ -15,7 +15,8 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// A rate of at least 1. After a pause, `burst`'s worth may pass at once.
+    /// Creates a rate of `per_second`, but at least 1. After an idle period, the allowance for the duration `burst` may be used
+    /// at once.
     #[must_use]
     pub fn new(per_second: u64, burst: Duration) -> Self {
         Self {
@@ -24,7 +25,7 @@ impl Rate {
         }
     }
 
-    /// What passes in the given time, in billionths.
+    /// Returns the amount that the rate allows in `time`, in billionths of a unit.
     fn passes_in(self, time: Duration) -> u128 {
         time.as_nanos().saturating_mul(u128::from(self.per_second))
     }
@@ -34,19 +35,19 @@ impl Rate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn(u128);
 
-/// What has passed recently. All amounts are in billionths, so that nothing is rounded.
+/// The state of a rate limiter. All amounts are in billionths of a unit, so that nothing is rounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Meter {
     /// The total ever taken.
     taken: u128,
-    /// How much of that is paid off.
+    /// The part of `taken` that the elapsed time has paid off.
     paid: u128,
     /// When `paid` was last updated.
     at: Duration,
 }
 
 impl Meter {
-    /// Takes an amount, even if it exceeds the rate. [`Meter::wait`] says how long it has to wait.
+    /// Queues an amount, even if it exceeds the rate. Pass the result to [`Meter::wait`] to learn how long to wait.
     pub fn take(&mut self, rate: Rate, now: Duration, amount: u64) -> Turn {
         self.pay_off(rate, now);
         let amount = u128::from(amount).saturating_mul(NANOS_PER_SECOND);
@@ -63,7 +64,7 @@ impl Meter {
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Takes one, if that is within the rate now. `false`: nothing was taken.
+    /// Takes one unit if the rate allows that without waiting, and returns whether it did.
     pub fn try_take_one(&mut self, rate: Rate, now: Duration) -> bool {
         self.pay_off(rate, now);
         let owed = self.taken.saturating_sub(self.paid);
@@ -102,7 +103,7 @@ mod tests {
         assert_eq!(passed(&mut meter, SECOND), 10);
         assert_eq!(passed(&mut meter, SECOND), 0);
         assert_eq!(passed(&mut meter, SECOND + SECOND / 2), 5);
-        // However long the pause was.
+        // The burst is limited, however long the pause was.
         assert_eq!(passed(&mut meter, 1_000 * SECOND), 10);
         let steps = (1..=100).map(|step| 1_000 * SECOND + step * SECOND / 20);
         let sum: usize = steps.map(|now| passed(&mut meter, now)).sum();

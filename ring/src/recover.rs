@@ -1,10 +1,10 @@
 //! How `unsafe-recover` transforms a layout (docs/internals/design/layout.md). The result is the first layout of a new era, in
 //! which the surviving replicas continue with the data they have.
 //!
-//! Only an operator decides that something is lost; this module never does. Rows that still have a majority stay as they are, and
-//! ordinary moves replace their lost members. In a row without a majority, at most two survivors become the members, so that a
-//! quorum is all of them: whatever either holds is seen, and identity rounds settle their differences, as in any row. A row with
-//! no survivors starts empty.
+//! Only an operator decides that something is lost; this module never does. Partitions that still have a majority stay as they
+//! are, and ordinary moves replace their lost members. A partition without a majority continues with at most two survivors, so
+//! that every quorum includes all of them. Reads then see what either one holds, and settle differences as usual. A partition
+//! with no survivors starts empty.
 //!
 //! A coded row keeps every survivor in its slot, however few there are, and ordinary moves fill the other slots.
 //!
@@ -26,7 +26,7 @@ use core::cmp::Reverse;
 
 /// How many versions an era has room for.
 const VERSIONS_OF_AN_ERA: u64 = 1_000_000_000;
-/// The most members that a row continues with after losing its majority: a quorum is then all of them.
+/// The maximum number of members that a partition keeps after losing its majority. With two, every quorum includes all of them.
 const SURVIVORS_MAX: usize = 2;
 
 /// The version of an era's first layout.
@@ -38,23 +38,25 @@ pub fn first_version(era: Era) -> u64 {
     }
 }
 
-/// Whether a row is unchanged since its era's recovery wrote it, and its members have not read the other disks.
+/// Whether the recovery that began `era` was the last to change this row. Returns false after a restore from backups, in which
+/// members merge the copies of all disks.
 #[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
     let is_merged = row.deciders().iter().any(|it| merges(it.joined));
     era > Era(0) && row.epoch == Epoch(first_version(era)) && !is_merged
 }
 
-/// Whether a replica that has not voted yet may start without adopting anything. A move makes a member a decider only after it
-/// has copied, so such a decider was placed by a recovery. That stays true if the row starts to move, or another recovery
-/// follows, before the member has started: neither can proceed without its vote.
+/// Whether a replica that has never voted may start without first copying state from the other members.
+///
+/// This is true for a voter that a recovery placed, whereas a move makes a member a voter only after it has copied. It stays true
+/// if a move or another recovery begins before the replica has started, because neither can proceed without its vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     // The first version of the era in which the row last changed.
     let first = Epoch(row.epoch.0 - row.epoch.0 % VERSIONS_OF_AN_ERA);
     let is_this = |member: &Member| {
         let entry = layout.disks.get(usize::from(member.disk));
-        // An old copy of a disk does not remember that it has voted either.
+        // Exclude a replica that was given up. Its disk may be an old copy, which has voted but does not remember it.
         member.joined == replica.joined
             && entry.is_some_and(|entry| entry.id == replica.disk && member.joined > entry.given_up)
     };
@@ -62,13 +64,13 @@ pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     is_placed && !merges(replica.joined) && row.deciders().iter().any(is_this)
 }
 
-/// The join epoch of a recovered row's members that start empty.
+/// Returns the join epoch that tells a member to start empty. `version` is the first version of the recovery's era.
 const fn joins_empty(version: u64) -> Epoch {
     Epoch(version)
 }
 
-/// The join epoch of a recovered row's members whose identity had ended, and that continue with the data they have. No layout
-/// has this version.
+/// Returns the join epoch that tells a member to continue with the data on its disk, although its earlier replica lost its vote.
+/// No layout has this version, so it cannot be mistaken for an ordinary join.
 const fn joins_as_it_reads(version: u64) -> Epoch {
     Epoch(version - 1)
 }
@@ -85,15 +87,15 @@ pub(crate) fn is_given_up(layout: &Layout, member: &Member) -> bool {
     disk.is_some_and(|disk| disk.standing == DiskStanding::Out && begins_empty(disk.given_up))
 }
 
-/// What is permanently given up.
+/// The nodes and disks that a recovery gives up for good.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     /// Nodes, with all their disks.
     pub nodes: BTreeSet<NodeId>,
     /// Single disks.
     pub disks: BTreeSet<crate::id::DiskId>,
-    /// Replicas whose identity has ended (docs/internals/design/moves.md). They do not count while others are left; if none is,
-    /// they continue with the data they have.
+    /// Replicas that may no longer vote because they lost state (docs/internals/design/moves.md). A recovery uses their data only
+    /// if the partition cannot continue without them.
     pub unwell: BTreeSet<(PartitionId, Replica)>,
 }
 
@@ -102,26 +104,27 @@ pub struct Loss {
 pub struct Deciders {
     /// Nodes that cannot vote: they have lost their promises, or have accepted a recovery.
     pub aside: BTreeSet<NodeId>,
-    /// Sets that each need a majority before anything can be decided: some node has accepted a layout that names them, and nobody
-    /// knows whether it is chosen.
+    /// The control sets of layouts that some node has accepted, but that are not known to be chosen. Nothing can be decided
+    /// without a majority of each.
     pub awaited: Vec<Vec<NodeId>>,
 }
 
-/// What becomes of a partition.
+/// What a recovery does with a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
     /// A majority is left, or k members of a coded partition: only the lost members are replaced.
     Untouched,
-    /// It was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
+    /// The partition was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
     TurnedBack,
     /// This many replicas continue although they were not a majority. Any writes that they missed are lost.
     Survivors(usize),
-    /// It was moving, and no old member is left: this many new members continue, which were still copying. What they had not
-    /// received is lost, perhaps everything.
+    /// The partition was moving, and no old member is left: this many new members continue, which were still copying. What they
+    /// had not received is lost, perhaps everything.
     Newcomers(usize),
-    /// No replica is left: it starts empty.
+    /// No replica is left: the partition starts empty.
     Empty,
-    /// It is coded, and only this many members are left, fewer than k. Chunks without a whole copy on one of them are lost.
+    /// The partition is coded, and only this many members are left, fewer than k. Chunks without a whole copy on one of them are
+    /// lost.
     Fragments(usize),
 }
 
@@ -164,8 +167,8 @@ impl Loss {
     }
 }
 
-/// A control set for a new era, from the remaining nodes: as large as the previous one if possible, its members first, then one
-/// per zone.
+/// Suggests a control set from the nodes that remain after `loss`. It is as large as the previous set if possible. Previous
+/// members are preferred, and then nodes in zones that the set does not cover yet.
 ///
 /// # Errors
 /// No node is left.
@@ -180,11 +183,13 @@ pub fn suggest_control(layout: &Layout, loss: &Loss) -> Result<Vec<NodeId>, Layo
         .into_iter()
         .find(|size| *size <= left.len() && *size <= control.len())
         .ok_or("no node is left")?;
+
     let rank = |node: &NodeId| {
         let is_in = control.contains(node);
         (!is_in, !before.contains(node))
     };
     left.sort_by_key(|node| (rank(&node.id), node.standing != NodeStanding::In, node.id));
+
     let mut chosen: Vec<NodeId> = Vec::new();
     let mut zones: BTreeSet<&str> = BTreeSet::new();
     while chosen.len() < size {
@@ -203,8 +208,8 @@ pub fn suggest_control(layout: &Layout, loss: &Loss) -> Result<Vec<NodeId>, Layo
 /// its majority, and `None` otherwise.
 ///
 /// # Errors
-/// A sentence for an operator: nothing is given up, the era is not newer, the control set is invalid, or no disk is left to hold
-/// partitions.
+/// A message for the operator if the era is not newer, `loss` names an unknown node or disk, the control set is invalid, or no
+/// disk is left to hold partitions.
 pub fn recover(
     layout: &Layout,
     era: Era,
@@ -224,10 +229,11 @@ pub fn recover(
             .disk(*disk)
             .ok_or_else(|| format!("disk {disk} is not in the layout"))?;
     }
+
     let version = first_version(era);
     let mut next = layout.clone();
     (next.era, next.version) = (era, version);
-    // Refilling starts as a requested move, which a pause would block.
+    // Shrunken partitions regain their replicas by moves that do not count as repairs, so a pause would block them.
     next.is_balancing_paused = false;
     for node in &mut next.nodes {
         if loss.takes_node(node.id) {
@@ -237,11 +243,12 @@ pub fn recover(
     for (at, disk) in (0_u16..).zip(&mut next.disks) {
         if loss.takes_disk(layout, at) {
             disk.standing = DiskStanding::Out;
-            // End all of its identities, even in unchanged rows: if it comes back, it has no vote there.
+            // Give up all of the disk's replicas, even in unchanged partitions, so that it cannot vote if it comes back.
             disk.given_up = Epoch(version);
         }
     }
     set_control(&mut next, loss, control)?;
+
     let mut fates = Vec::with_capacity(layout.rows.len());
     let mut empty = Vec::new();
     for (at, row) in next.rows.iter_mut().enumerate() {
@@ -254,7 +261,7 @@ pub fn recover(
         }
         match judged.0 {
             Fate::Empty => empty.push(at),
-            // Use it as it is, even if it is an old copy: its next start is accepted whatever it knows.
+            // Forget the survivors' boot ids, so that each disk is accepted at its next start even if it is an old copy.
             Fate::Survivors(_) | Fate::Newcomers(_) | Fate::Fragments(_) => {
                 for member in row.holders().filter(|it| !loss.takes_disk(layout, it.disk)) {
                     if let Some(disk) = next.disks.get_mut(usize::from(member.disk)) {
@@ -267,12 +274,14 @@ pub fn recover(
         fates.push(judged.0);
     }
     fill(&mut next, &empty)?;
-    // Writes must work again with the disks that are left.
+
+    // Retire the pools that no longer fit the remaining disks, so that writes work again.
     for pool in &layout.pools {
         if pool.state == PoolState::Current && !next.has_room_for(pool) {
             crate::pool::retire(&mut next, pool.class);
         }
     }
+
     next.check()?;
     Ok(Recovery {
         layout: next,
@@ -306,7 +315,8 @@ fn set_control(
     Ok(())
 }
 
-/// A row's fate, and its new members if they change. An empty row gets its members later.
+/// Decides what becomes of partition number `at`, and returns its new members if they change. A partition without survivors gets
+/// its members later, in `fill`.
 fn judge(
     layout: &Layout,
     loss: &Loss,
@@ -325,7 +335,7 @@ fn judge(
             disk: entry.id,
             joined: member.joined,
         };
-        // An old copy of a disk has given up its identities, whether or not its node reports that now.
+        // The layout records that a disk was an old copy, so this does not depend on its node's report.
         let has_given_up = member.joined <= entry.given_up;
         has_given_up || loss.unwell.contains(&(PartitionId(number), replica))
     };
@@ -334,6 +344,7 @@ fn judge(
         let left = set.iter().filter(is_there).filter(|one| !is_unwell(one));
         left.copied().collect()
     };
+
     let (old, new) = members.sets();
     let (old_left, new_left) = (left(old), left(new));
     let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
@@ -344,6 +355,7 @@ fn judge(
         let members = renewed(old, new, version, |it| is_there(&it) && is_unwell(it));
         return (Fate::Fragments(old_left.len()), Some(members));
     }
+
     let has_old = old_left.len() >= majority(old.len());
     let has_new = new.is_empty() || new_left.len() >= majority(new.len());
     if has_old {
@@ -353,8 +365,9 @@ fn judge(
             false => (Fate::TurnedBack, Some(Members::Stable(old.to_vec()))),
         };
     }
-    // Even if the new members have a majority, the row does not stay `Joint` with the surviving old ones. What was chosen
-    // during the move may be on none of those, and moves and aborts copy only from the old members.
+
+    // End the move, even if the new members have a majority. A value chosen during the move may be on none of the surviving old
+    // members, and both finishing and aborting a move rely on the old members alone.
     let is_new = old_left.is_empty() && !new_left.is_empty();
     let mut survivors = old_left;
     for member in new_left {
@@ -363,7 +376,7 @@ fn judge(
         }
     }
     if survivors.is_empty() {
-        // A replica whose identity has ended returns only here, as a new replica that starts with the data it has.
+        // As a last resort, use replicas that have lost their vote. Each rejoins as a new replica, with the data that it has.
         for member in old.iter().chain(new).filter(is_there) {
             if !survivors.iter().any(|one| one.disk == member.disk) {
                 survivors.push(Member {
@@ -373,6 +386,7 @@ fn judge(
             }
         }
     }
+
     survivors.truncate(SURVIVORS_MAX);
     match survivors.len() {
         0 => (Fate::Empty, None),
@@ -381,7 +395,8 @@ fn judge(
     }
 }
 
-/// A coded row in which old members whose identity has ended continue in their slots, with the data they have.
+/// Returns the members of a coded partition, after each old member that satisfies `has_ended` has rejoined as a new replica. It
+/// keeps its slot and its data.
 fn renewed(
     old: &[Member],
     new: &[Member],
@@ -412,6 +427,7 @@ fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
     if empty.is_empty() {
         return Ok(());
     }
+
     let mut tables = next.clone();
     for (class, section) in tables.classes.iter_mut().zip(next.sections().skip(1)) {
         if section.layout.weighted_disks() == 0 {
@@ -419,6 +435,7 @@ fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
         }
     }
     let wanted = desired_rows(&tables);
+
     for at in empty {
         let mut members: Vec<Member> = wanted[*at]
             .iter()

@@ -1,4 +1,4 @@
-//! What a recovery makes of rows, case by case.
+//! Tests of how a recovery changes each kind of partition.
 
 use super::*;
 use crate::control::check_successor;
@@ -34,7 +34,7 @@ fn joint(old: &[u16], new: &[u16]) -> Members {
     }
 }
 
-/// Nodes 0 to 5, each with the disk of its number; nodes 0, 1 and 2 decide.
+/// Builds a layout of nodes 0 to 5, each with one disk of the same number. Nodes 0, 1 and 2 are the control set.
 fn layout(rows: Vec<Members>) -> Layout {
     let node = |number: u16| {
         NodeEntry::new(
@@ -94,17 +94,17 @@ fn a_row_with_a_majority_stays_and_any_other_goes_on_with_whom_is_left() {
 fn a_row_that_moves_keeps_what_either_set_has() {
     let moving = || joint(&[0, 1, 2], &[0, 1, 3]);
     check(moving(), &[2], Fate::Untouched, &moving());
-    // A majority of the old ones alone: nothing is lost.
+    // Only the old members keep a majority, so the move is reverted and nothing is lost.
     let away = joint(&[0, 1, 2], &[2, 3, 4]);
     check(away, &[3, 4], Fate::TurnedBack, &stable(&[0, 1, 2]));
-    // One old one, and a majority of the new ones: what was written since may be on none of the old ones that are left.
+    // One old member and a majority of the new ones are left. Writes during the move may have missed that old member.
     let away = joint(&[0, 1, 2], &[2, 3, 4]);
     check(away, &[0, 1], Fate::Survivors(2), &stable(&[2, 3]));
     let swapped = joint(&[0, 1, 2], &[0, 1, 3]);
     check(swapped, &[1, 2], Fate::Survivors(2), &stable(&[0, 3]));
-    // One of each.
+    // One old member and one new member are left.
     check(moving(), &[0, 1], Fate::Survivors(2), &stable(&[2, 3]));
-    // None of the old ones: of the new ones so many that all are a quorum.
+    // No old member is left. Only two of the new ones continue, so that every quorum includes both.
     let away = joint(&[0, 1, 2], &[3, 4, 5]);
     check(away, &[0, 1, 2], Fate::Newcomers(2), &stable(&[3, 4]));
 }
@@ -133,7 +133,7 @@ fn a_row_without_anybody_begins_empty_on_disks_that_are_left() {
     assert!(nobody.is_err());
 }
 
-/// docs/internals/design/moves.md: a replica that has lost state comes back only here, and only where there is no other.
+/// Only a recovery brings back a replica that has lost state, and only if no other is left (docs/internals/design/moves.md).
 #[test]
 fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_left() {
     let layout = layout(vec![stable(&[0, 1, 2])]);
@@ -162,7 +162,7 @@ fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_
     assert!(joined > Epoch(7) && !begins_empty(joined), "{joined:?}");
 }
 
-/// Its node need not be there to say so: the layout knows.
+/// The layout records that the disk is an old copy, so its node need not report that.
 #[test]
 fn an_old_copy_of_a_disk_is_no_survivor() {
     let mut layout = layout(vec![stable(&[0, 1, 2])]);
@@ -197,7 +197,7 @@ fn what_is_given_up_is_out_and_an_eras_versions_are_above_all_before() {
     assert!(recover(next, Era(2), &loss, None).is_err());
     let unknown = lost(&[9]);
     assert!(recover(&layout, Era(1), &unknown, None).is_err());
-    // The same again is the same: what was begun can be finished.
+    // Repeating a recovery gives the same result, so an interrupted one can be finished.
     assert_eq!(recover(&layout, Era(2), &loss, None).unwrap(), recovery);
 }
 
@@ -210,13 +210,13 @@ fn a_new_control_set_is_of_those_left_and_of_a_size_that_decides() {
     let all = Deciders::default();
     assert!(decides(&layout, &[0], &all));
     assert!(!decides(&layout, &[0, 1], &all));
-    // One that answers and must not vote is no help.
+    // A node that answers but must not vote does not count towards the majority.
     let aside = Deciders {
         aside: [id(1), id(5)].into(),
         ..Deciders::default()
     };
     assert!(decides(&layout, &[3], &aside) && !decides(&layout, &[0], &aside));
-    // Nor is anything decided without those whom an open layout names.
+    // The control set of a layout that is accepted but not known to be chosen needs a majority too.
     let open = Deciders {
         awaited: vec![vec![id(3), id(4), id(5)]],
         ..Deciders::default()
@@ -236,8 +236,8 @@ fn a_new_control_set_is_of_those_left_and_of_a_size_that_decides() {
     assert!(!decides(&changing, &[3, 4], &all));
 }
 
-/// A move of one member, as most are, and whatever is lost of it: what was chosen while it moved, on a majority of the old
-/// and of the new members, is on a member of the row that goes on, where anybody is left who has it.
+/// Tries every loss during a move that replaces one member. If any surviving disk holds a value that was chosen during the move,
+/// then a member of the recovered partition holds it.
 #[test]
 fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     let layout = layout(vec![joint(&[0, 1, 2], &[0, 1, 3])]);
@@ -248,7 +248,7 @@ fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     for gone in 0_u16..15 {
         let nodes: Vec<u16> = (0..4).filter(|bit| gone & (1 << bit) != 0).collect();
         let recovery = recover(&layout, Era(1), &lost(&nodes), None).unwrap();
-        // While it is `Joint`, the old members are whom everything is copied from, and whom it goes back to.
+        // If the row is still `Joint`, only its old members count: the move copies from them, and an abort returns to them.
         let (Members::Stable(going_on) | Members::Joint { old: going_on, .. }) =
             &recovery.layout.rows[0].members;
         for holders in (0_u16..16).filter(|holders| is_chosen(*holders)) {
@@ -264,8 +264,8 @@ fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     }
 }
 
-/// Rows of every kind and every loss: each row has members that are left, and none that was given up decides where the
-/// majority was gone.
+/// Tries every loss on every kind of row. Each row keeps surviving members, and a row that lost its majority keeps no lost disk
+/// as a voter.
 #[test]
 fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
     let kinds = [

@@ -1,4 +1,4 @@
-//! The rules for a cluster whose disks are all copies, perhaps of different ages (docs/internals/design/restores.md).
+//! The rules for restoring a cluster from backups of its disks, which may differ in age (docs/internals/design/restores.md).
 
 use crate::ballot::Ballot;
 use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
@@ -9,16 +9,19 @@ use crate::recover::{Loss, Recovery, begins_empty, recover};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// As the join epoch and the epoch of a read: whatever the disk holds, whether or not it votes.
+/// A wildcard for the epoch and the join epoch of a read. The disk answers with whatever it holds, even if it is not a voting
+/// member.
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 
-/// The lowest era of a restore: the minutes since 2026. A backup does not know the eras that followed it.
+/// Returns the lowest era that a restore may begin: the number of minutes since the start of 2026. A backup does not know which
+/// eras were used after it was taken, so the clock supplies a higher one.
 pub fn earliest_era(now_ms: u64) -> Era {
     let minutes = now_ms.saturating_sub(1_767_225_600_000) / 60_000;
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
 }
 
-/// Whether a member with this join epoch merges all copies before it votes.
+/// Whether a member with this join epoch must merge the copies of all disks before it votes. A restore marks such members with an
+/// epoch two below the first version of its era.
 pub fn merges(joined: Epoch) -> bool {
     begins_empty(Epoch(joined.0.saturating_add(2)))
 }
@@ -29,7 +32,8 @@ pub fn is_restored(layout: &Layout) -> bool {
     members.any(|member| merges(member.joined))
 }
 
-/// Like [`recover`], with the same errors, but all moves end and every remaining member merges.
+/// Like [`recover`], with the same errors, but also reverts all moves, and makes every remaining member merge the copies of all
+/// disks.
 pub fn restore(
     layout: &Layout,
     era: Era,
@@ -40,6 +44,7 @@ pub fn restore(
     let next = &mut recovery.layout;
     next.level = next.level.max(level::CLUSTER_RESTORE);
     next.disks.iter_mut().for_each(|disk| disk.boot = None);
+
     let is_left = |member: &Member| !loss.takes_disk(layout, member.disk);
     for (partition, row) in (0..).map(PartitionId).zip(&mut next.rows) {
         let mut members = row.deciders().to_vec();
@@ -55,7 +60,7 @@ pub fn restore(
     Ok(recovery)
 }
 
-/// A partition in which a disk was a full member when it was copied.
+/// A partition's membership as one disk knew it at the time of its backup, when that disk was a voting member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PastRow {
     pub epoch: Epoch,
@@ -68,22 +73,25 @@ pub struct PastRow {
 #[derive(Clone, Debug, Default)]
 pub struct PartitionCopy {
     pub disk: DiskId,
-    /// When it last joined; 0 if it never has.
+    /// The epoch at which the disk last joined the partition, or 0 if it never has.
     pub joined: Epoch,
     pub floor: Ballot,
-    /// `None` unless it was a full member.
+    /// The partition's membership at the time of the backup, or `None` if the disk was not a voting member then.
     pub past: Option<PastRow>,
 }
 
-/// Reduces the copies of a replicated partition to those that the merge reads.
+/// Keeps only the copies of a replicated partition that the merge should read. A former member's copy is dropped if a majority of
+/// the members was backed up after it had left.
 pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     let member = |copy: &PartitionCopy| members.iter().find(|it| it.disk == copy.disk);
     let has_merged = |copy: &PartitionCopy| member(copy).is_some_and(|it| it.joined == copy.joined);
     if copies.iter().any(has_merged) {
-        // That member has everything, and has judged it. Other disks may be dropping their rows by now.
+        // A member that has merged holds every row, and has already checked for deleted ones. Ignore non-members, which may be
+        // dropping their rows by now.
         copies.retain(|copy| member(copy).is_some());
         copies.iter_mut().for_each(|copy| copy.past = None);
     }
+
     let of_members = copies.iter().filter(|copy| member(copy).is_some());
     let pasts: Vec<PastRow> = of_members.filter_map(|copy| copy.past.clone()).collect();
     copies.retain(|copy| {
@@ -94,8 +102,11 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     });
 }
 
-/// Whether a row, which these disks hold at these ballots, may have been deleted and its tombstone dropped. That raises the floor
-/// above the row, and above the floor of every earlier copy.
+/// Whether a row may have been deleted between the backups of different disks. `held` lists the disks that have the row, with its
+/// ballot on each.
+///
+/// Dropping a tombstone leaves only one trace: it raises the disk's floor, the ballot up to which writes are refused. So this
+/// looks for a voting member whose floor is above both the row's ballots and the floors of the disks that still have it.
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
     let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
     let floors = copies.iter().filter(holds).map(|copy| copy.floor);

@@ -6,10 +6,10 @@ use crate::layout::{Layout, LayoutError};
 use crate::level;
 use alloc::format;
 
-/// One MiB of ids.
+/// The maximum number of revoked ids. They then take up one MiB.
 const REVOKED_MAX: usize = 65_536;
 
-/// The rules for the list, as part of [`Layout::check`].
+/// Checks the list of revoked ids, as part of [`Layout::check`].
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     if !layout.revoked.is_empty() {
         level::require(

@@ -14,13 +14,14 @@ use alloc::vec::Vec;
 /// A run of partitions that are assigned together.
 #[derive(Clone, Debug)]
 pub struct Section<'a> {
-    /// Whose partitions these are.
+    /// Whether these are the standard partitions, a class's or a pool's.
     pub home: ChunkHome,
-    /// The first of them.
+    /// The number of the section's first partition.
     pub first: u32,
-    /// A layout with only these rows. Its N is their number of members, and disks outside their zones have no weight.
+    /// A layout with only the section's partitions. Its `replicas` is their number of members, and disks outside the section's
+    /// zones have no weight.
     pub layout: Cow<'a, Layout>,
-    /// `None` if the partitions are replicated.
+    /// The section's erasure code, or `None` if its partitions are replicated.
     pub coding: Option<Coding>,
 }
 
@@ -29,12 +30,13 @@ pub struct Section<'a> {
 pub struct Coding {
     /// The code.
     pub code: Code,
-    /// What a complete chunk must survive: as much as N replicas on the same disks.
+    /// The failures that a complete chunk must survive: as many as replicas on the same disks would.
     pub required: Tolerance,
 }
 
 impl Coding {
-    /// Whether a row may move from `old` to `new`. A row that survives less than is required must at least not get worse.
+    /// Whether a partition may move from `old` to `new`. The new members must have the required fault tolerance or, where the old
+    /// ones lack it, at least be no worse.
     pub(crate) fn allows_move(self, layout: &Layout, old: &[Member], new: &[Member]) -> bool {
         let tolerance = |members| Tolerance::of(layout, members, self.code.k());
         tolerance(new).covers(self.required.min(tolerance(old)))
@@ -104,7 +106,8 @@ impl Layout {
         }
     }
 
-    /// A layout with `count` of the rows, in which only disks in `zones` have a weight. No zones means all.
+    /// Returns a layout with `count` rows from `first` on, in which only disks in `zones` have a weight. An empty `zones` allows
+    /// all.
     pub(crate) fn restricted(&self, first: u32, count: u32, zones: &[String]) -> Self {
         let allows = |zone: &String| zones.is_empty() || zones.contains(zone);
         let mut disks = self.disks.clone();

@@ -23,14 +23,14 @@ pub struct Slots {
 /// A member of a coded partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot {
-    /// The index of its fragments.
+    /// The index of the member's fragments.
     pub index: u8,
-    /// Its identity.
+    /// The member's identity.
     pub replica: Replica,
-    /// Whether its disk and node are in, and its identity has not ended.
+    /// Whether the member still counts: neither its disk nor its node is out, and its replica has not been given up.
     pub takes_part: bool,
     node: usize,
-    /// The first slot in the same zone.
+    /// Identifies the member's zone, by the index of the first slot in that zone.
     zone: usize,
 }
 
@@ -43,11 +43,12 @@ pub enum Held {
     Fragment(u8),
 }
 
-/// One member for each index.
+/// One set of members of a coded partition, with one member for each fragment index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct SlotSet {
     slots: Vec<Slot>,
-    /// What an acknowledged chunk must survive: f failures of each kind, as far as all fragments together survive them.
+    /// The failures that an acknowledged chunk must survive. These are as many disks, nodes and zones as a replicated partition
+    /// can lose replicas, but no more than a chunk with all its fragments survives.
     promised: Tolerance,
 }
 
@@ -126,14 +127,15 @@ impl Slots {
         self.is_closed
     }
 
-    /// How many old members a newcomer must hear at least: k, unless a recovery left fewer.
+    /// Returns how many old members must answer a new member that copies the partition: k, unless a recovery left fewer.
     #[must_use]
     pub const fn sources_min(&self) -> usize {
         self.sources_min
     }
 
-    /// Whether a chunk counts as stored: after the loss of any f failure domains, a whole copy or k fragments would remain. While
-    /// the partition moves, this must hold for the old members and for the new. A fragment counts only in its own slot.
+    /// Whether the pieces in `held` are enough to acknowledge a chunk. A whole copy or k fragments must remain after any failures
+    /// that the partition promises to survive. During a move, this must hold for both the old and the new members. A fragment
+    /// counts only on the member whose slot has its index.
     #[must_use]
     pub fn is_stored(&self, held: &[(Replica, Held)]) -> bool {
         let stores = |set: &SlotSet| set.stores(self.code, held);

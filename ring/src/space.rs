@@ -8,14 +8,14 @@ use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The space on one disk. The default takes nothing new, but is no reason to end a move: it stands for "not known".
+/// The space on one disk. The default means "unknown": no new move goes to such a disk, but moves under way continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskSpace {
-    /// Bytes free in its file system.
+    /// Bytes free in the disk's file system.
     pub free_bytes: u64,
     /// Bytes of records that nothing needs any more.
     pub garbage_bytes: u64,
-    /// Below this many free bytes, it refuses clients' bodies. Repairs may use the upper half.
+    /// The disk refuses clients' bodies when fewer bytes than this are free. Repairs may use half of this reserve.
     pub reserve_bytes: u64,
 }
 
@@ -27,7 +27,7 @@ impl DiskSpace {
         reserve_bytes: u64::MAX,
     };
 
-    /// The bytes that new moves may bring.
+    /// Returns how many bytes new moves may copy to the disk.
     #[must_use]
     pub const fn room_bytes(self, is_repair: bool) -> u64 {
         let floor = self.floor_bytes(is_repair);
@@ -37,7 +37,7 @@ impl DiskSpace {
         self.compacted_bytes() - floor
     }
 
-    /// Whether moves to this disk must not go on, even after compaction.
+    /// Whether the disk is too full for moves to it to continue, even after compaction.
     pub(crate) const fn is_exhausted(self, is_repair: bool) -> bool {
         self.compacted_bytes() < self.floor_bytes(is_repair)
     }
@@ -50,7 +50,8 @@ impl DiskSpace {
         }
     }
 
-    /// What is free once a full disk has been compacted. Compaction leaves segments with little garbage alone.
+    /// Estimates the free bytes after compaction. Only three quarters of the garbage count, because compaction skips segments
+    /// that have little.
     const fn compacted_bytes(self) -> u64 {
         self.free_bytes.saturating_add(self.garbage_bytes / 4 * 3)
     }
@@ -59,11 +60,11 @@ impl DiskSpace {
 /// What a node says about one of its disks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DiskReport {
-    /// Its space.
+    /// The disk's space.
     pub space: DiskSpace,
-    /// The bytes of all its live records, if known.
+    /// The size of all live records on the disk, if known.
     pub live_bytes: Option<u64>,
-    /// These bytes by partition, without empty partitions. `None` if the disk has not counted them.
+    /// The live bytes of each partition that is not empty, or `None` if the disk has not counted them.
     pub partition_bytes: Option<BTreeMap<PartitionId, u64>>,
 }
 
@@ -71,11 +72,12 @@ pub struct DiskReport {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Space {
     disks: BTreeMap<DiskId, DiskSpace>,
-    /// What one member holds, by partition.
+    /// The size of one member's data, indexed by partition.
     partition_bytes: Vec<u64>,
-    /// An estimate may put the bytes into the wrong partitions, so a move then needs room for at least an average one.
+    /// The least space that any move needs. If sizes are estimates, which may be too low for some partitions, this is the average
+    /// partition's size. Otherwise it is 0.
     pub(crate) needed_min_bytes: u64,
-    /// Whether sizes are taken at face value, as in a preview.
+    /// Whether partitions are assumed not to grow during a move, as in a preview.
     is_frozen: bool,
 }
 
@@ -89,7 +91,7 @@ impl Space {
         let sizes = (0..layout.partition_count()).map(PartitionId).map(|id| {
             let Some(row) = layout.row(id) else { return 0 };
             counted_bytes(layout, &by_index, id, row.deciders()).unwrap_or_else(|| {
-                // A partition whose members are all gone cannot move, so its estimate misleads nobody.
+                // If all members are gone, the partition cannot move, so its estimate needs no safety margin.
                 if row.deciders().iter().any(|it| is_live(&by_index, it)) {
                     needed_min_bytes = estimate.mean_bytes;
                 }
@@ -110,19 +112,20 @@ impl Space {
         self.disks.get(&disk).copied()
     }
 
-    /// What one member of a partition holds.
+    /// Returns how many bytes one member of a partition holds.
     #[must_use]
     pub fn bytes_of(&self, partition: PartitionId) -> u64 {
         let bytes = self.partition_bytes.get(partition.0 as usize);
         bytes.copied().unwrap_or(0)
     }
 
-    /// The room that a new member needs, even if an estimate is too low.
+    /// Returns the space that a new member of a partition needs, with a margin in case its size is underestimated.
     pub(crate) fn needed_bytes(&self, partition: PartitionId) -> u64 {
         with_overhead(self.bytes_of(partition).max(self.needed_min_bytes))
     }
 
-    /// The room that it needs if an estimate is right. A move with no other place tries its luck, and gives way if it was wrong.
+    /// Returns the space that a new member needs if the partition's estimated size is right. A move with no better destination
+    /// starts on this figure, and is reverted if the disk fills up.
     pub(crate) fn likely_bytes(&self, partition: PartitionId) -> u64 {
         with_overhead(self.bytes_of(partition))
     }
@@ -154,7 +157,7 @@ impl Space {
     }
 }
 
-/// Records, and a sixteenth for padding and the index.
+/// Adds a sixteenth to the size of records, for padding and the index.
 fn with_overhead(bytes: u64) -> u64 {
     bytes.saturating_add(bytes / 16)
 }
@@ -167,8 +170,8 @@ fn is_live(reports: &[Option<&DiskReport>], member: &Member) -> bool {
     report_of(reports, member).is_some_and(|it| it.live_bytes.is_some())
 }
 
-/// A partition's size, if a member has counted it. A replica may lag, so the largest counts. In a pool, some members hold whole
-/// copies, so the mean does.
+/// Returns a partition's size per member, if any member has counted it. For replicas this is the largest count, because some may
+/// lag. For a pool it is the mean, because some members also hold whole copies.
 fn counted_bytes(
     layout: &Layout,
     reports: &[Option<&DiskReport>],
@@ -213,12 +216,15 @@ impl SizeEstimate {
                 }
             }
         }
+
         let known = holdings.iter().zip(reports).filter_map(|(held, report)| {
             let bytes = (*report)?.live_bytes?;
             (held.pooled + held.others > 0).then_some(Holding { bytes, ..*held })
         });
         let known: Vec<Holding> = known.collect();
         let sum = |of: &dyn Fn(&Holding) -> u64| known.iter().map(of).fold(0, u64::saturating_add);
+
+        // Take the median over the disks as the size of a pool's partition. The other partitions share the bytes that remain.
         let ratios = known
             .iter()
             .filter_map(|it| it.bytes.checked_div(it.pooled));

@@ -5,7 +5,7 @@ use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
 use crate::quorum::majority;
 use alloc::vec::Vec;
 
-/// How many failures of one kind are survived, whichever disks, nodes or zones they hit.
+/// How many disks, or nodes, or zones may fail in the worst case without making data unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tolerance {
     /// Failed disks.
@@ -28,7 +28,7 @@ impl Tolerance {
         }
     }
 
-    /// What an acknowledged write survives if it has N replicas on the disks of `tables`.
+    /// Returns the failures that an acknowledged write survives if it is replicated on the disks of `tables`.
     pub(crate) fn of_replicas(tables: &Layout) -> Self {
         let disks = tables.failures_max();
         let caps = Caps::among(tables, |disk, node| {
@@ -41,7 +41,7 @@ impl Tolerance {
         }
     }
 
-    /// What both survive.
+    /// Returns the lower of the two tolerances for each kind of failure.
     #[must_use]
     pub fn min(self, other: Self) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Tolerance {
         }
     }
 
-    /// What either survives.
+    /// Returns the higher of the two tolerances for each kind of failure.
     pub(crate) fn max(self, other: Self) -> Self {
         Self {
             disks: self.disks.max(other.disks),
@@ -60,7 +60,7 @@ impl Tolerance {
         }
     }
 
-    /// So many failures of each kind.
+    /// Returns a tolerance of `failures` disks, nodes and zones alike.
     pub(crate) const fn of_each(failures: usize) -> Self {
         Self {
             disks: failures,
@@ -69,7 +69,7 @@ impl Tolerance {
         }
     }
 
-    /// What is left at worst once so many members have failed.
+    /// Returns the tolerance that remains in the worst case after `members` members have failed.
     pub(crate) const fn less(self, members: usize) -> Self {
         Self {
             disks: self.disks.saturating_sub(members),
@@ -78,7 +78,7 @@ impl Tolerance {
         }
     }
 
-    /// Whether it survives everything that `other` does.
+    /// Whether this tolerance is at least as high as `other` for every kind of failure.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.min(other) == other
@@ -86,7 +86,7 @@ impl Tolerance {
 }
 
 impl Layout {
-    /// f: how many of its N replicas a row can lose.
+    /// Returns how many replicas a partition can lose and still have a majority. The design calls this f.
     pub(crate) fn failures_max(&self) -> usize {
         usize::from(self.replicas / 2)
     }
@@ -105,7 +105,8 @@ pub fn control_zones<'a>(size: usize, zones: impl Iterator<Item = &'a str> + Clo
     domains_within(zones.clone().count().saturating_sub(majority(size)), zones)
 }
 
-/// How many of the largest domains together have no more than `spare` members.
+/// Returns how many nodes or zones can fail, the largest first, without losing more than `spare` members. `domains` yields the
+/// node or zone of each member.
 fn domains_within<D: Ord>(spare: usize, domains: impl Iterator<Item = D>) -> usize {
     let lost = domain_sizes(domains).into_iter().scan(0, |lost, size| {
         *lost += size;

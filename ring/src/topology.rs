@@ -25,29 +25,29 @@ pub struct Topology {
 /// A node as declared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeSpec {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Its human-readable name.
+    /// The node's human-readable name.
     pub name: String,
-    /// The address of its internode listener: `host:port`.
+    /// The address of the node's internode listener: `host:port`.
     pub address: String,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: String,
-    /// Its disks.
+    /// The node's disks.
     pub disks: Vec<DiskSpec>,
 }
 
 /// A disk as declared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpec {
-    /// Its id.
+    /// The disk's id.
     pub id: DiskId,
-    /// Its weight, in bytes. A disk of weight 0 holds nothing: it is being drained.
+    /// The disk's weight, in bytes. A disk of weight 0 holds nothing: it is being drained.
     pub capacity_bytes: u64,
 }
 
 impl Topology {
-    /// Checks that ids are unique, N is allowed and the control set is 1, 3 or 5 of the nodes.
+    /// Checks that ids are unique, that there are 1, 3 or 5 replicas, and that the control set is 1, 3 or 5 of the nodes.
     ///
     /// # Errors
     /// A description of the first rule that is broken.
@@ -85,6 +85,7 @@ impl Topology {
         for ids in zones.values_mut() {
             ids.sort_unstable_by(|a, b| b.cmp(a));
         }
+
         let wanted = match count.min(nodes.len()) {
             0 => 0,
             1 | 2 => 1,

@@ -1,13 +1,13 @@
-//! The next step towards what the tables ask for.
+//! Starts the next moves of partitions, towards the placement that the layout's weights and zones call for.
 //!
-//! Rows become `Joint`, a limited number at a time. Why each step is safe: members that stay keep the epoch at which they
-//! joined, so they are the same replicas before and after; while a row is `Joint`, whatever is chosen is on a majority of its
-//! old members, whoever the new ones are. So the new members of a moving row may be replaced as long as the old ones stay the
-//! same: that amounts to going back to the old set and starting a new move, in one version.
+//! A limited number of rows at a time become `Joint` (moving). Each step is safe for two reasons. Members that stay keep their
+//! join epoch, so they remain the same replicas. And while a row is `Joint`, every chosen value is on a majority of its old
+//! members. So a moving row's new members may be replaced as long as its old ones stay the same. That equals reverting the move
+//! and starting another, in one version.
 //!
-//! In order: repair (a member whose disk or node is out, or that lost its identity); then what an operator asked for
-//! (N, drained disks, the failure domains); then balance. Among repairs, rows with the fewest members to spare come first.
-//! A move starts only if its partition fits on the new disk, and one that cannot advance goes back to its old members.
+//! Repairs start first: they replace a member whose disk or node is out, or that lost its state. Among them, rows with the fewest
+//! members to spare come first. Next come an operator's changes (the number of replicas, drained disks, failure domains), and
+//! last balancing. A move starts only if its partition fits on the new disk. A move that cannot advance is reverted.
 
 use super::desired::{Restrictions, desired_rows_under, is_out};
 use super::room::{Fit, Obstacles, Room, added_disks};
@@ -20,39 +20,39 @@ use crate::section::Coding;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-/// The limits on one step.
+/// The limits on the moves that one call of [`advance`] starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
-    /// The most rows that are `Joint` at a time. Stalled rows do not count.
+    /// The maximum number of partitions that move at a time. Stalled moves do not count.
     pub joint_max: usize,
     /// Whether to start moves other than repairs.
     pub balances: bool,
-    /// Replicas that lost their identity for a partition, although their disk takes part. Those that are no longer in the row are
-    /// ignored.
+    /// Replicas that have lost their state of a partition, although their disk is still in service. Entries that are no longer
+    /// members of the partition are ignored.
     pub lost: &'a [(PartitionId, Replica)],
     /// Nodes that do not answer at present. Nothing new is placed on them.
     pub silent: &'a [NodeId],
 }
 
-/// The order in which steps are started.
+/// Why a partition moves. Moves start in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
-    /// The row is already moving, so it does not count against the limit again.
+    /// A move under way gets another destination. It does not count against the limit again.
     Redirect,
-    /// With the number of members that the row could still lose.
+    /// A lost member is replaced. The number is how many more members the partition could lose, so the most urgent sorts first.
     Repair(usize),
     Wish,
     Balance,
 }
 
-/// The successor of `layout` in which more rows move, and the replicas to create; `None` if there is nothing to start now.
-/// It assumes that every disk has room.
+/// Returns the next layout, in which more partitions move, and the replicas to create. Returns `None` if no move can start now.
+/// Assumes that every disk has room.
 #[must_use]
 pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move>)> {
     advance_around(layout, limits, &Obstacles::default())
 }
 
-/// Like [`advance`], but starts only the moves that can get around the obstacles.
+/// Like [`advance`], but takes account of `obstacles`, such as full disks and earlier failed moves.
 #[must_use]
 pub fn advance_around(
     layout: &Layout,
@@ -61,6 +61,8 @@ pub fn advance_around(
 ) -> Option<(Layout, Vec<Move>)> {
     let stepper = Stepper::new(layout, limits, obstacles);
     let wanted = desired_rows_under(layout, &stepper);
+
+    // Collect the possible steps, and count the moves under way that use up the limit.
     let mut steps: Vec<(Class, usize, Members)> = Vec::new();
     let mut under_way = 0;
     for (number, (row, wanted)) in layout.rows.iter().zip(&wanted).enumerate() {
@@ -87,6 +89,7 @@ pub fn advance_around(
     }
     steps.sort_by_key(|(class, number, _)| (*class, *number));
 
+    // Start the most urgent steps, as far as the limit and the disks' space allow.
     let mut next = layout.clone();
     next.version = stepper.version.0;
     let mut moves = Vec::new();
@@ -103,7 +106,7 @@ pub fn advance_around(
             Members::Joint { old, new } => [&old[..], new].concat(),
         };
         let added = || added_disks(&before, members_of(&members));
-        // Earlier steps have taken the room that this one was planned with. The next plan knows that, and may find another disk.
+        // Skip this step if earlier ones have used the disk space that it was planned with. The next call may find another disk.
         if added().any(|disk| room.fit(number, disk) != stepper.room.fit(number, disk)) {
             continue;
         }
@@ -115,11 +118,11 @@ pub fn advance_around(
     (next.rows != layout.rows).then_some((next, moves))
 }
 
-/// The successor of `layout` in which the moves that are stuck have gone back to their old members, so that [`advance_around`] can
-/// start them towards other disks; `None` if there is no such move.
+/// Returns the next layout, in which stuck moves are reverted, so that [`advance_around`] can restart them towards other disks.
+/// Returns `None` if there is no move to revert.
 ///
-/// A move stays if too few of its old members answer. No other disk could copy from them either, and if they are lost for good,
-/// a recovery needs the new members.
+/// A move is not reverted if too few of its old members answer. No other disk could copy from them either, and if they are lost
+/// for good, a recovery needs the new members.
 #[must_use]
 pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> Option<Layout> {
     let stepper = Stepper::new(layout, limits, obstacles);
@@ -156,12 +159,12 @@ struct Stepper<'a> {
     layout: &'a Layout,
     version: Epoch,
     obstacles: &'a Obstacles,
-    /// The room before this step.
+    /// The space on each disk before any new move starts.
     room: Room<'a>,
     lost: BTreeSet<(usize, Replica)>,
     is_silent: Vec<bool>,
     may_balance: bool,
-    /// By pool.
+    /// The erasure code and required fault tolerance of each pool, indexed by pool id.
     codings: Vec<Coding>,
 }
 
@@ -194,6 +197,7 @@ impl<'a> Stepper<'a> {
                 node.is_none_or(|node| silent.contains(&node.id))
             })
             .collect();
+
         let lost = limits
             .lost
             .iter()
@@ -251,14 +255,15 @@ impl<'a> Stepper<'a> {
         disk.is_some_and(|disk| stalled.contains(&(partition(row), disk.id)))
     }
 
-    /// Whether a move tries a disk again on which it has stalled. It then gets no further new member, whose copy would be taken
-    /// back with it.
+    /// Whether a move is retrying a disk on which it stalled before. Such a move gets no further new member, because another
+    /// stall would revert the move and discard that member's copy too.
     fn is_retrying(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.has_stalled(row, member) && !self.is_gone(row, member))
     }
 
-    /// Whether a row's move counts against the limit. After a stall it does not: the next attempt may stall too.
+    /// Whether a partition's move counts against [`Limits::joint_max`]. A move that stalled recently does not, because it may
+    /// stall again and block others.
     fn takes_place(&self, row: usize) -> bool {
         !self.obstacles.failed_moves.has_stalled(partition(row))
     }
@@ -293,8 +298,8 @@ impl<'a> Stepper<'a> {
             .any(|member| self.is_silent(member) || !self.receives(member))
     }
 
-    /// Whether a row of a storage class has nobody to copy from now. With one replica, a single silent node leaves many such
-    /// rows, and their moves must not take the room that repairs need.
+    /// Whether a partition of a storage class or pool has too few reachable members to copy from. If a class has one replica, a
+    /// single silent node leaves many such partitions. Their moves must not use up the limit and block repairs.
     fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
         let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
         let answering = members.iter().filter(|member| !self.is_silent(member));
@@ -319,6 +324,7 @@ impl<'a> Stepper<'a> {
                 return Some((Class::Repair(spare), members));
             }
         }
+
         if !self.may_balance || self.is_class_silent(row, present) {
             return None;
         }
@@ -327,11 +333,13 @@ impl<'a> Stepper<'a> {
         } else {
             self.resized(present, wanted)
         };
-        // The members that stay must be present: do not move a row that already lacks one.
+
+        // Do not start the move if a member that would stay is unreachable: the partition is already one member short.
         let stays = new.iter().filter(|member| present.contains(member));
         if stays.into_iter().any(|member| self.is_silent(member)) {
             return None;
         }
+
         let leaves_wished = present
             .iter()
             .any(|member| !new.contains(member) && self.weight(member) == 0);
@@ -348,7 +356,8 @@ impl<'a> Stepper<'a> {
         entry.map_or(0, |entry| self.layout.weight_bytes(entry))
     }
 
-    /// The member for a disk that the row is not moving to: its member in `old` if that is still usable, otherwise a new one.
+    /// Returns the member to add for `disk`. Reuses the disk's member in `old` if that is still usable, and otherwise creates
+    /// one.
     fn member_on(&self, row: usize, disk: u16, old: &[Member]) -> Member {
         let same = old.iter().find(|member| member.disk == disk);
         let usable = same.filter(|member| !self.is_gone(row, member));
@@ -362,7 +371,7 @@ impl<'a> Stepper<'a> {
         }
     }
 
-    /// What to add to `present`, in the order of `wanted`.
+    /// Returns the disks of `wanted` that are not in `present`, in order.
     fn additions<'b>(present: &'b [Member], wanted: &'b [u16]) -> impl Iterator<Item = u16> + 'b {
         let has = |disk: u16| present.iter().any(|member| member.disk == disk);
         wanted.iter().copied().filter(move |disk| !has(*disk))
@@ -381,6 +390,7 @@ impl<'a> Stepper<'a> {
             Some(coding) => self.refilled_slots(row, coding, old, present, wanted),
             None => self.refilled_replicas(row, old, present, wanted),
         };
+
         if new == present || new.is_empty() {
             return None;
         }
@@ -406,6 +416,7 @@ impl<'a> Stepper<'a> {
         let mut surplus = present.len().saturating_sub(replicas);
         let mut additions = Self::additions(present, wanted);
         let mut new = Vec::with_capacity(present.len());
+
         for member in present {
             if !self.is_gone(row, member) {
                 new.push(*member);
@@ -413,8 +424,8 @@ impl<'a> Stepper<'a> {
             }
             let may_rejoin = self.may_rejoin(member);
             if may_rejoin && wanted.contains(&member.disk) {
-                // The same disk rejoins as a new, empty replica. It never reuses an identity that `old` may have on it: that one
-                // was already lost, or the disk would not have rejoined.
+                // The disk rejoins as a new, empty replica. Do not reuse its member in `old`: that replica is lost, or the disk
+                // would not have to rejoin.
                 new.push(self.newcomer(member.disk));
             } else if surplus > 0 {
                 surplus -= 1;
@@ -429,7 +440,8 @@ impl<'a> Stepper<'a> {
         new
     }
 
-    /// `present` with a replacement in the slot of each member that is gone, as far as the fragments stay apart.
+    /// Returns the members of a coded partition, with each lost one replaced in its slot. A replacement is made only if it does
+    /// not put too many fragments on one node or in one zone.
     fn refilled_slots(
         &self,
         row: usize,
@@ -443,6 +455,7 @@ impl<'a> Stepper<'a> {
             if !self.is_gone(row, member) {
                 continue;
             }
+
             let rejoined = self.may_rejoin(member).then(|| self.newcomer(member.disk));
             let is_in_other_slot = |disk: u16| {
                 [old, &new]
@@ -456,6 +469,7 @@ impl<'a> Stepper<'a> {
                 .chain(others.map(|disk| self.member_on(row, disk, old)))
                 .chain(rejoined)
                 .chain([old[slot]]);
+
             let choice = choices.find(|choice| {
                 let mut trial = new.clone();
                 trial[slot] = *choice;

@@ -4,13 +4,13 @@ use super::{Candidate, Caps, groups};
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// One share of what is divided.
+/// A zone, node or disk, as one of the recipients among which partitions are divided.
 struct Share {
-    /// Its weight in the division; above 0.
+    /// The recipient's weight, which is above 0.
     weight: u128,
-    /// The most that it can take.
+    /// The maximum number of replicas that the recipient can take.
     most: usize,
-    /// What it holds now: a remainder stays with its current holder, so that rounding alone moves nothing.
+    /// The number of replicas that the recipient holds now. It breaks ties in rounding, so that rounding alone moves nothing.
     present: usize,
 }
 
@@ -31,6 +31,8 @@ pub(super) fn apportion(
         most,
         present: present.get(disks).map_or(0, |held| held.iter().sum()),
     };
+
+    // Divide among the zones, then among each zone's nodes, then among each node's disks.
     let zones = ranges(candidates, 0..candidates.len(), |disk| disk.zone);
     let zone_shares: Vec<_> = zones
         .iter()
@@ -39,6 +41,7 @@ pub(super) fn apportion(
             share(zone.clone(), room * rows)
         })
         .collect();
+
     let mut shares = Vec::with_capacity(candidates.len());
     for (zone, zone_total) in zones.into_iter().zip(divide(replicas * rows, &zone_shares)) {
         let nodes = ranges(candidates, zone, |disk| disk.node);
@@ -70,13 +73,16 @@ fn ranges(
         .collect()
 }
 
-/// Divides `total` among shares, which have room for it, in proportion to their weights. What a full share cannot take goes to
-/// the others; remainders go to the largest fractions, then to shares that currently hold more than their floor, then to the
-/// first ones.
+/// Divides `total` among `shares` in proportion to their weights. Together they must have room for it.
+///
+/// The excess of a share that reaches its maximum goes to the others. Parts are rounded down, and the leftover units go to the
+/// largest fractions. Ties favour shares that already hold the extra unit, and then earlier shares.
 fn divide(total: usize, shares: &[Share]) -> Vec<usize> {
     let mut parts = vec![0; shares.len()];
     let mut is_full = vec![false; shares.len()];
     let mut left = total;
+
+    // Fill the shares that reach their maximum. Their excess may fill others, so repeat.
     loop {
         let weight: u128 = open_shares(shares, &is_full)
             .map(|(_, share)| share.weight)
@@ -97,6 +103,8 @@ fn divide(total: usize, shares: &[Share]) -> Vec<usize> {
             left -= parts[index];
         }
     }
+
+    // Divide the rest in proportion, rounding down.
     let weight: u128 = open_shares(shares, &is_full)
         .map(|(_, share)| share.weight)
         .sum();
@@ -112,6 +120,7 @@ fn divide(total: usize, shares: &[Share]) -> Vec<usize> {
         let has_it = share.present > parts[index];
         remainders.push((core::cmp::Reverse((exact % weight, has_it)), index));
     }
+
     remainders.sort_unstable();
     for (_, index) in remainders.into_iter().take(left) {
         parts[index] += 1;

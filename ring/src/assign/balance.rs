@@ -25,7 +25,7 @@ impl Plan<'_> {
     /// Moves members until each disk has its share, as far as one move per row and the tolerance allow.
     pub(super) fn balance(&mut self, order: &[usize]) {
         let mut slots = Vec::new();
-        // Members that must be created anyway cost nothing extra, so they come first.
+        // Move the newly planned members first. They hold no data yet, so placing them elsewhere costs nothing.
         for is_fresh in [true, false] {
             for &row in order {
                 let draft = &self.rows[row];
@@ -34,7 +34,7 @@ impl Plan<'_> {
                     let disk = members[*slot];
                     draft.is_fresh[*slot] == is_fresh && self.loads[disk] > self.shares[disk]
                 }));
-                // The member that has the least in common with the others leaves first.
+                // Move first the member that shares the fewest partitions with the row's other members.
                 slots.sort_by_cached_key(|slot| self.partners.shared(members[*slot], members));
                 for slot in slots.drain(..) {
                     if self.rows[row].may_move(slot) {
@@ -65,7 +65,7 @@ impl Plan<'_> {
         self.loads[disk] + slack.max(1) < self.shares[disk]
     }
 
-    /// Uses chains for members that cannot move directly.
+    /// Balances the disks that direct moves could not, by chains of moves through other disks.
     fn chain(&mut self) {
         let all = 0..self.candidates.len();
         let takes = |plan: &Self, disk: usize| plan.takers.takes(disk);
@@ -77,12 +77,14 @@ impl Plan<'_> {
         if !is_due(self) {
             return;
         }
+
         let mut rows_of: Vec<Vec<usize>> = vec![Vec::new(); self.candidates.len()];
         for (row, draft) in self.rows.iter().enumerate() {
             for disk in &draft.members {
                 rows_of[*disk].push(row);
             }
         }
+
         // Disks from which no chain exists, because a failed search already covered everything reachable from them. The first
         // list is for chains to a disk far below its share, the second for chains to any disk below it.
         let nothing = vec![false; self.candidates.len()];
@@ -121,6 +123,7 @@ impl Plan<'_> {
         let mut came_by: Vec<Option<(usize, Step)>> = vec![None; self.candidates.len()];
         let mut queue = VecDeque::from([source]);
         let mut seen = vec![source];
+
         while let Some(from) = queue.pop_front() {
             let before = path(&came_by, from);
             for row in &rows_of[from] {
@@ -150,6 +153,7 @@ impl Plan<'_> {
                 }
             }
         }
+
         for disk in seen {
             is_dead[disk] = true;
         }

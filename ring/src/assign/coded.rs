@@ -9,12 +9,12 @@ use crate::layout::Layout;
 use crate::section::Coding;
 use crate::tolerance::{Tolerance, domain_sizes};
 
-/// The percentage of the greatest possible capacity that spreading must leave.
+/// Fragments are spread further apart only while the pool keeps this percentage of its greatest possible capacity.
 const CAPACITY_KEPT_PERCENT: u64 = 90;
 /// The greatest weight is scaled to this, so that sums cannot overflow and small weights divide finely.
 const WEIGHT_MAX: u64 = 1 << 36;
 
-/// How many fragments of a chunk the disks of `tables` can take, if it must survive `required`.
+/// Returns how many fragments of one chunk fit on the disks of `tables`, if the chunk must survive the failures in `required`.
 pub(crate) fn fragment_room(tables: &Layout, code: Code, required: Tolerance) -> usize {
     if code.m() < required.disks {
         return 0;
@@ -22,7 +22,8 @@ pub(crate) fn fragment_room(tables: &Layout, code: Code, required: Tolerance) ->
     Caps::limit(code, required).room(&weighted(tables))
 }
 
-/// Chooses the caps for a pool's section, and lowers the candidates' weights to what they can use under these.
+/// Chooses a pool's limits on fragments per node and per zone. Also lowers each candidate's weight to the part that is usable
+/// under those limits.
 pub(super) fn constrain(section: &Layout, coding: Coding, candidates: &mut [Candidate]) -> Caps {
     let width = coding.code.width();
     let mut caps = Caps::limit(coding.code, coding.required);
@@ -32,6 +33,8 @@ pub(super) fn constrain(section: &Layout, coding: Coding, candidates: &mut [Cand
     if caps.room(candidates) < width {
         return caps;
     }
+
+    // Tighten the limits as far as that costs little capacity.
     let greatest = candidates.iter().map(|disk| disk.weight).max().unwrap_or(1);
     scale(candidates, WEIGHT_MAX, greatest);
     let least = (caps.slot_size_max(candidates, width) * CAPACITY_KEPT_PERCENT).div_ceil(100);
@@ -64,7 +67,7 @@ fn scale(candidates: &mut [Candidate], numerator: u64, denominator: u64) {
 }
 
 impl Caps {
-    /// The loosest caps under which a complete chunk survives `required`.
+    /// Returns the highest limits per node and per zone under which a complete chunk survives the failures in `required`.
     fn limit(code: Code, required: Tolerance) -> Self {
         let cap = |failures| code.m().checked_div(failures).unwrap_or(code.width());
         Self {
@@ -73,7 +76,8 @@ impl Caps {
         }
     }
 
-    /// Loosened until the present rows fit, so that a pool that cannot meet its limit is still repaired as it is.
+    /// Raises the limits until the current placement satisfies them, so that a pool that cannot meet its limits can still be
+    /// repaired.
     fn loosened_to_rows(self, section: &Layout) -> Self {
         section.rows.iter().fold(self, |caps, row| {
             let domains = || row.wanted().iter().map(|member| section.domains_of(member));
@@ -86,7 +90,8 @@ impl Caps {
         })
     }
 
-    /// The most that each of `width` slots can hold over all partitions, in units of weight.
+    /// Returns the largest size, in units of weight, at which the candidates can hold `width` slots. A slot is one fragment
+    /// index, summed over all partitions.
     fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
         let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
         let (mut low, mut high) = (1, total);

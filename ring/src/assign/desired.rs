@@ -1,4 +1,4 @@
-//! The rows that a layout's tables ask for, with as little movement from its current rows as possible.
+//! Computes which disks should hold each partition, with as little movement from the current placement as possible.
 //!
 //! A member stays if it can: on a disk with a weight, within the limits of the failure domains. Rows that lack members are filled
 //! with the disks furthest below their share. Then individual members move from disks above their share to disks below it
@@ -15,23 +15,23 @@ use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The rows that the tables of `layout` ask for: members as indexes into its disks, one list per partition.
+/// Returns the disks that should hold each partition, as indexes into `layout.disks`.
 ///
-/// With fewer than N weighted disks, members that should leave are kept, because nothing could replace them.
+/// If fewer disks have a weight than there are replicas, members that should leave are kept, because nothing could replace them.
 #[must_use]
 pub fn desired_rows(layout: &Layout) -> Vec<Vec<u16>> {
     desired_rows_under(layout, &Unrestricted)
 }
 
-/// What restricts a plan, beyond the tables. Rows and disks are indexes into the whole layout.
+/// Limits on a plan that the layout does not record, such as full disks. Rows and disks are indexes into the whole layout.
 pub(super) trait Restrictions {
-    /// Whether a disk gets nothing new.
+    /// Whether a disk must not receive new partitions.
     fn avoids(&self, disk: u16) -> bool;
 
     /// How well a disk suits a row; `None` if it cannot take it.
     fn fit(&self, row: usize, disk: u16) -> Option<Fit>;
 
-    /// Whether a member should be replaced by another disk, although its own takes part.
+    /// Whether a member should move to another disk, although its current disk is still in service.
     fn evicts(&self, row: usize, member: &Member) -> bool;
 }
 
@@ -92,18 +92,19 @@ pub(crate) fn is_out(layout: &Layout, disk: u16) -> bool {
 /// A row under construction: members as indexes into the candidates.
 pub(super) struct Draft {
     pub(super) members: Vec<usize>,
-    /// Which of them do not hold the partition yet.
+    /// For each member, whether this plan added it, so that it does not hold the partition yet.
     pub(super) is_fresh: Vec<bool>,
-    /// Whether members that could stay are left where they are.
+    /// Whether balancing must leave the existing members alone, because the row is moving or needs repair.
     pub(super) is_settled: bool,
     /// Whether the row is already moving.
     is_moving: bool,
-    /// How many members it should have.
+    /// How many members the row should have.
     pub(super) wanted: usize,
 }
 
 impl Draft {
-    /// Whether the member at `slot` may move to another disk. A fresh member always may; of the others, only one per row.
+    /// Whether the member at `slot` may move to another disk. A member that this plan added always may. Of the existing members,
+    /// at most one per row may.
     pub(super) fn may_move(&self, slot: usize) -> bool {
         self.is_fresh[slot] || !(self.is_settled || self.is_fresh.contains(&true))
     }
@@ -112,7 +113,7 @@ impl Draft {
 /// The whole assignment under construction.
 pub(super) struct Plan<'a> {
     restrictions: &'a dyn Restrictions,
-    /// The number of its first row in the whole layout.
+    /// The number of the plan's first row in the whole layout.
     first: usize,
     pub(super) candidates: Vec<Candidate>,
     pub(super) caps: Caps,
@@ -130,8 +131,8 @@ pub(super) struct Takers {
     is_taker: Vec<bool>,
 }
 
-/// How full a candidate would be with one more partition; at most [`FULL`] while it stays within its share. A candidate with a
-/// share of zero exceeds it with the first: otherwise a member would bounce between two of them for ever.
+/// Returns how full a disk would be with one more partition, where [`FULL`] means exactly its share. A disk whose share is zero
+/// counts as overfull with one partition. Otherwise a member would bounce between two such disks for ever.
 fn fullness(load: usize, share: usize) -> u128 {
     let over = usize::from(share == 0);
     (widen(load + 1 + over) << FULL_BITS) / widen(share.max(1))
@@ -141,12 +142,12 @@ const FULL_BITS: u32 = 40;
 const FULL: u128 = 1 << FULL_BITS;
 
 impl Takers {
-    /// All of them, the emptiest first.
+    /// Returns all disks that accept new partitions, the emptiest first.
     pub(super) fn all(&self) -> impl Iterator<Item = usize> {
         self.order.iter().map(|(_, disk)| *disk)
     }
 
-    /// Those below their share, the emptiest first.
+    /// Returns the disks that are below their share, the emptiest first.
     pub(super) fn below_share(&self) -> impl Iterator<Item = usize> {
         let below = self.order.iter().take_while(|(full, _)| *full <= FULL);
         below.map(|(_, disk)| *disk)
@@ -181,6 +182,7 @@ impl<'a> Plan<'a> {
             }
         }
         let shares = apportion(&candidates, caps, replicas, layout.rows.len(), &loads);
+
         let is_taker: Vec<bool> = candidates
             .iter()
             .map(|candidate| {
@@ -202,6 +204,8 @@ impl<'a> Plan<'a> {
             partners: Partners::default(),
             rows: Vec::with_capacity(layout.rows.len()),
         };
+
+        // Start each row from the current members that may stay.
         for (number, row) in (first..).zip(&layout.rows) {
             let present = row.wanted();
             let is_evicted = |member: &&Member| restrictions.evicts(number, member);
@@ -231,13 +235,14 @@ impl<'a> Plan<'a> {
             }
             plan.rows.push(draft);
         }
+
         for disk in 0..plan.candidates.len() {
             plan.list(disk);
         }
         plan
     }
 
-    /// Drops members that are too close to others, then surplus ones, the fullest first.
+    /// Drops the members that exceed the limit of a node or zone, and then any surplus members. The fullest disks go first.
     fn cut(&mut self, draft: &mut Draft) {
         loop {
             let is_too_close = |slot: &usize| {
@@ -254,6 +259,7 @@ impl<'a> Plan<'a> {
                 let disk = draft.members[*slot];
                 (fullness(self.loads[disk], self.shares[disk]), disk)
             };
+
             let slots = 0..draft.members.len();
             let close = slots.clone().filter(is_too_close).max_by_key(full);
             let is_over = draft.members.len() > draft.wanted;
@@ -289,7 +295,8 @@ impl<'a> Plan<'a> {
         self.list(disk);
     }
 
-    /// Whether a disk may join a row, replacing the member at `slot` or in addition to all members, and suits it that well.
+    /// Whether `disk` may join a row, and its free space rates exactly `fit`. It would replace the member at `slot`, or be added
+    /// if `slot` is `None`.
     pub(super) fn suits(&self, row: usize, slot: Option<usize>, disk: usize, fit: Fit) -> bool {
         let (members, index) = (&self.rows[row].members, self.candidates[disk].disk);
         fits(members, slot, disk, &self.candidates, self.caps)
@@ -308,17 +315,19 @@ impl<'a> Plan<'a> {
         self.add_load(to);
     }
 
-    /// Gives every row that lacks members their partners, or else the disks furthest below their shares.
+    /// Adds disks to every row that lacks members. Prefers disks that already share partitions with the row's members, and then
+    /// those furthest below their share.
     fn fill(&mut self, order: &[usize]) {
         for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {
                 let members = &self.rows[row].members;
                 let emptiest = |fit| self.takers.all().find(|it| self.suits(row, None, *it, fit));
-                // If all candidates have room, one always fits: caps on nested domains form a laminar matroid, in which
-                // every set within the caps extends to a largest one, and `Caps::of` ensured that this has N members. Otherwise
-                // the row waits with the members it has.
+                // If all disks have space, choosing greedily never leads to a dead end. Any set within the limits of nested
+                // domains extends to a largest one (they form a laminar matroid), and `Caps::of` made that large enough for all
+                // replicas. If space is short, the row waits with the members that it has.
                 let draft = &self.rows[row];
-                // A move ends only when all its new members have copied, so a doubtful disk must not hold up others.
+                // Use a disk on which a copy has stalled only as the sole new member. A move ends when all new members have
+                // copied, so that disk could hold up the others.
                 let is_alone = !draft.is_moving && !draft.is_fresh.contains(&true);
                 let doubtful = is_alone.then_some(Fit::Doubtful);
                 let mut fits = [Fit::Good, Fit::Tight].into_iter().chain(doubtful);
@@ -348,6 +357,7 @@ impl<'a> Plan<'a> {
             } else {
                 usize::from(layout.replicas)
             };
+
             // If too few replacements were found, keep members that should leave: first those that are not out, and among them
             // those furthest from the others, so that a replacement takes over from the member in its own node or zone.
             while disks.len() < wanted {

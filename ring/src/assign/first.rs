@@ -1,4 +1,4 @@
-//! The first layout: every share is met exactly.
+//! Builds a new cluster's first layout, in which every disk gets exactly its share of the partitions.
 //!
 //! McNaughton's wrap-around rule (1959): all copies are dealt out to the rows in turn, disk after disk, node after node, zone
 //! after zone, so that copies of one disk (node, zone) fall on rows as far apart as possible. Swaps then vary which disks share
@@ -14,7 +14,7 @@ use crate::topology::Topology;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The first layout of a topology, version 1: shares met exactly.
+/// Returns version 1 of the layout for a topology. Every disk gets exactly its share of the partitions.
 ///
 /// Copies of a partition go to distinct zones where there are at least N, to distinct nodes where there are at least
 /// N, else to distinct disks; with fewer zones or nodes than N they are spread over them as evenly as their disks
@@ -30,10 +30,11 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
             "the number of partitions must be 1 to 65536",
         ));
     }
+
     let (nodes, disks) = tables(topology);
     let epoch = Epoch(1);
     let mut layout = Layout {
-        // No process of an earlier release is a member yet.
+        // A new cluster has no members of an earlier release, so it can use every feature.
         level: crate::level::Level::NEWEST,
         control: control_of(&topology.control, &nodes),
         nodes,
@@ -47,8 +48,8 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     Ok(layout)
 }
 
-/// Rows for `count` new partitions on the disks of a section, with members that join at `epoch`; `None` if fewer than N disks have
-/// a weight.
+/// Places `count` new partitions on the disks of a section, with members that join at `epoch`. Returns `None` if fewer disks have
+/// a weight than a partition needs members.
 pub(crate) fn first_rows(section: &Section<'_>, count: u32, epoch: Epoch) -> Option<Vec<Row>> {
     let rows = usize::try_from(count).ok()?;
     let (candidates, caps) = constraints(section);
@@ -122,6 +123,7 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     let set_len = rows_per_set(table.len(), width, candidates.len());
     let sets = table.len() / set_len;
     let rounds = if set_len > 1 { 4 * width } else { 4 };
+
     for set in (0..rounds).flat_map(|_| 0..sets) {
         let other_set = random.below(sets);
         let (slot, other_slot) = (random.below(width), random.below(width));
@@ -138,13 +140,15 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
             }
         }
     }
+
     if set_len > 1 {
-        // Moves start in the order of the partitions, and should not all read from the same disks.
+        // Shuffle the rows. Moves start in partition order, and should not all read from the same disks.
         for row in 1..table.len() {
             table.swap(row, random.below(row + 1));
         }
     }
-    // The first member is asked for the body, so spread that role.
+
+    // Reads ask a row's first member for the body, so vary which disk comes first.
     for row in table {
         let by = random.below(row.len());
         row.rotate_left(by);
@@ -155,7 +159,7 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
 struct SplitMix(u64);
 
 impl SplitMix {
-    /// A number below `bound`, which is above zero (zero gives zero).
+    /// Returns the next number below `bound`, or zero if `bound` is zero.
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;

@@ -13,7 +13,7 @@ use core::cmp::Reverse;
 /// How many replica sets a disk should be in.
 const SETS_PER_DISK: usize = 4;
 
-/// Whether there are so many disks that each can avoid most of the others.
+/// Whether to limit the number of distinct replica sets. That helps only with enough disks for each to avoid most of the others.
 const fn is_limited(disks: usize, width: usize) -> bool {
     width > 1 && disks > SETS_PER_DISK * width
 }
@@ -64,20 +64,22 @@ impl Partners {
 }
 
 impl Plan<'_> {
-    /// Counts partners, and returns the order in which to change rows: set by set, and the rarest sets first, because the fewest
-    /// moves dissolve them.
+    /// Counts the rows that each pair of disks shares, and returns the order in which to change rows. Rows with the same replica
+    /// set stay together. The rarest sets come first, because they take the fewest moves to eliminate.
     pub(super) fn group_rows(&mut self) -> Vec<usize> {
         let width = self.rows.first().map_or(0, |row| row.wanted);
         let is_balanced = self.takers.below_share().next().is_none();
         if is_balanced || !is_limited(self.candidates.len(), width) {
             return (0..self.rows.len()).collect();
         }
+
         let mut sets: BTreeMap<Vec<usize>, Vec<usize>> = BTreeMap::new();
         for (row, Draft { members, .. }) in self.rows.iter().enumerate() {
             let mut set = members.clone();
             set.sort_unstable();
             sets.entry(set).or_default().push(row);
         }
+
         self.partners = Partners(vec![BTreeMap::new(); self.candidates.len()]);
         for (set, rows) in &sets {
             for (at, disk) in set.iter().enumerate() {
@@ -85,15 +87,18 @@ impl Plan<'_> {
                     .update(*disk, &set[..at], |shared| shared + rows.len());
             }
         }
+
         let mut groups: Vec<Vec<usize>> = sets.into_values().collect();
         groups.sort_by_key(Vec::len);
         groups.concat()
     }
 
-    /// The disk below its share that is a partner of the most members of a row, and may replace the one at `slot` or be added.
+    /// Picks a disk to replace the row's member at `slot`, or to be added. Among the disks below their share, returns the one
+    /// that already shares partitions with the most members of the row.
     pub(super) fn partner_for(&self, row: usize, slot: Option<usize>) -> Option<usize> {
         let members = &self.rows[row].members;
-        // `None`: it already shares a whole set's worth of rows with one of them.
+        // For each disk, the number of members that it shares partitions with. `None` rules out a disk that already shares as
+        // many rows with one member as a replica set should have.
         let mut counts: BTreeMap<usize, Option<usize>> = BTreeMap::new();
         let staying = members
             .iter()
@@ -109,6 +114,7 @@ impl Plan<'_> {
                 }
             }
         }
+
         counts
             .into_iter()
             .filter(|(disk, count)| count.is_some() && self.suits(row, slot, *disk, Fit::Good))

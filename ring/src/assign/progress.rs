@@ -1,6 +1,7 @@
 //! Watches the copies that moves depend on, and finds those that cannot advance (docs/internals/design/moves.md).
 //!
-//! This is a state machine, and is stored nowhere: a new conductor gives every copy its full time again.
+//! This state is kept in memory only. When another node takes over as the conductor, which drives the moves, all timeouts
+//! restart.
 
 use super::partition;
 use super::room::{Obstacles, added_disks};
@@ -8,14 +9,15 @@ use crate::id::{DiskId, Epoch, NodeId, PartitionId};
 use crate::layout::{Layout, Row};
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// How long a copy may go to a disk without room. A partition that is empty ends its move in this time.
+/// How long a copy's destination may lack space before the move counts as stuck. An empty partition finishes its move within this
+/// time.
 const EXHAUSTED_FOR_MS: u64 = 5_000;
-/// How long a copy may make no progress. This time and the next two double with each failure on the same disk, so a copy that is
-/// only slow gets done in the end.
+/// How long a copy may make no progress before the move counts as stuck. This duration and the next two double with each failure
+/// on the same disk, so a copy that is only slow finishes in the end.
 const IDLE_FOR_MS: u64 = 60_000;
 /// How long a partition stays away from a disk on which its copy failed.
 const BARRED_FOR_MS: u64 = 15_000;
-/// How long that disk is its last choice, if the copy stalled for no known reason.
+/// How long a disk remains a partition's last choice after a copy to it stalled for no known reason.
 const STALLED_FOR_MS: u64 = 300_000;
 const DOUBLINGS_MAX: u32 = 6;
 const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
@@ -26,7 +28,7 @@ type Placement = (PartitionId, DiskId);
 /// The moves that do not advance, and the disks to keep their partitions away from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FailedMoves {
-    /// Each with the epoch of its row.
+    /// The partitions whose moves are stuck, each with the epoch of that move.
     stuck: BTreeSet<(PartitionId, Epoch)>,
     pub(super) barred: BTreeSet<Placement>,
     pub(super) stalled: BTreeSet<Placement>,
@@ -47,13 +49,13 @@ impl FailedMoves {
 /// What the nodes report about their copies.
 #[derive(Clone, Copy, Debug)]
 pub struct CopyReports<'a> {
-    /// Disks that have copied a partition in an epoch of its row.
+    /// The finished copies: the disk, the partition that it copied, and the epoch of the move.
     pub synced: &'a BTreeSet<(DiskId, PartitionId, Epoch)>,
     /// For each node that answers, a number that changes whenever it copies something.
     pub counters: &'a BTreeMap<NodeId, u64>,
 }
 
-/// The state machine.
+/// Tracks the copies under way and their earlier failures, to detect stuck moves.
 #[derive(Clone, Debug, Default)]
 pub struct MoveProgress {
     transfers: BTreeMap<Placement, Transfer>,
@@ -65,9 +67,9 @@ pub struct MoveProgress {
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     epoch: Epoch,
-    /// When its disk or node last copied anything.
+    /// When the destination disk or its node last copied anything.
     active_ms: u64,
-    /// When its disk last had room.
+    /// When the destination disk last had enough space.
     roomy_ms: u64,
     /// How often the same copy had failed before.
     failures: u32,
@@ -76,13 +78,14 @@ struct Transfer {
 #[derive(Clone, Copy, Debug)]
 struct Failure {
     at_ms: u64,
-    /// How often it had failed before.
+    /// How often the same copy had failed before.
     earlier: u32,
     is_unexplained: bool,
 }
 
 impl MoveProgress {
-    /// Takes the latest reports, and returns the failed moves that follow. It ignores those in `obstacles`.
+    /// Records the latest reports, and returns the moves that are stuck or failed recently. Does not read
+    /// `obstacles.failed_moves`.
     pub fn observe(
         &mut self,
         now_ms: u64,
@@ -92,6 +95,7 @@ impl MoveProgress {
     ) -> FailedMoves {
         let before = core::mem::take(&mut self.transfers);
         let finished = self.note_finished(layout, &before, reports);
+
         let mut failed_moves = FailedMoves::default();
         for (id, row, disk) in unfinished(layout, reports) {
             let placement = (id, disk);
@@ -99,6 +103,7 @@ impl MoveProgress {
             let counter = node.and_then(|node| reports.counters.get(&node));
             let is_active = finished.contains(&disk)
                 || (counter.is_some() && counter != node.and_then(|it| self.counters.get(&it)));
+
             let known = before.get(&placement).filter(|it| it.epoch == row.epoch);
             let mut transfer = known.copied().unwrap_or_else(|| Transfer {
                 epoch: row.epoch,
@@ -112,6 +117,7 @@ impl MoveProgress {
             if !lacks_room(layout, obstacles, placement, row) {
                 transfer.roomy_ms = now_ms;
             }
+
             let is_exhausted = now_ms.saturating_sub(transfer.roomy_ms) >= EXHAUSTED_FOR_MS;
             let idle_ms = now_ms.saturating_sub(transfer.active_ms);
             if is_exhausted || idle_ms >= doubled(IDLE_FOR_MS, transfer.failures) {
@@ -119,13 +125,15 @@ impl MoveProgress {
                 let failure = Failure {
                     at_ms: now_ms,
                     earlier: transfer.failures,
-                    // Full disks and silent nodes are avoided anyway, and only while they are so.
+                    // A full disk or a silent node explains the failure. Planning already avoids those for as long as the problem
+                    // lasts.
                     is_unexplained: !is_exhausted && counter.is_some(),
                 };
                 self.failures.insert(placement, failure);
             }
             self.transfers.insert(placement, transfer);
         }
+
         self.counters.extend(reports.counters);
         self.counters.retain(|id, _| layout.node(*id).is_some());
         self.add_failures(now_ms, &mut failed_moves);

@@ -11,12 +11,13 @@ use alloc::vec::Vec;
 /// The successor of `layout` without a node and its disks.
 ///
 /// # Errors
-/// If the node is not listed, holds a partition, or decides the layout.
+/// If the node is not listed, holds a partition, or is in the control set.
 pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError> {
     let Some((index, entry)) = layout.node(node) else {
         return Err(format!("no node has the id {node}").into());
     };
     let name = &entry.name;
+
     let decides = |set: &[u16]| set.iter().any(|at| usize::from(*at) == index);
     if decides(&layout.control_before) && !decides(&layout.control) {
         return Err(format!(
@@ -31,6 +32,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
         )
         .into());
     }
+
     let is_of_node = |disk: usize| {
         let entry = layout.disks.get(disk);
         entry.is_some_and(|entry| usize::from(entry.node) == index)
@@ -43,6 +45,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
         )
         .into());
     }
+
     let mut next = without(layout, |at| at == index, is_of_node);
     crate::revocation::note_removal(&mut next, node);
     Ok(next)
@@ -83,6 +86,7 @@ fn without(
     let disks = renumbered(layout.disks.len(), leaves_disk);
     let new_node = |index: u16| nodes.get(usize::from(index)).copied().flatten();
     let new_disk = |index: u16| disks.get(usize::from(index)).copied().flatten();
+
     let mut next = layout.clone();
     next.version = layout.version.saturating_add(1);
     next.nodes = kept(&layout.nodes, &nodes);
@@ -93,6 +97,7 @@ fn without(
     for index in next.control.iter_mut().chain(&mut next.control_before) {
         *index = new_node(*index).unwrap_or(u16::MAX);
     }
+
     for row in &mut next.rows {
         let sets: [&mut Vec<Member>; 2] = match &mut row.members {
             Members::Stable(members) => [members, &mut Vec::new()],

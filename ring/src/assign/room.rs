@@ -8,14 +8,15 @@ use crate::space::Space;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-/// What moves must get around, beyond what the layout says. By default, nothing.
+/// Conditions that restrict moves, but that the layout does not record. The default restricts nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Obstacles {
     /// The disks' room and the partitions' sizes.
     pub space: Space,
-    /// Disks that have been absent for too long, but are not out. Their replicas are rebuilt elsewhere; their fragments wait.
+    /// Disks that have been absent for too long, but are not marked out. Their replicas are rebuilt elsewhere, but their
+    /// erasure-coded fragments are not.
     pub overdue: BTreeSet<DiskId>,
-    /// Moves that do not advance, or did not.
+    /// The moves that are stuck, or failed recently.
     pub failed_moves: FailedMoves,
 }
 
@@ -26,8 +27,10 @@ impl Obstacles {
         disk.is_some_and(|disk| self.overdue.contains(&disk.id)) && layout.code_of(id).is_none()
     }
 
-    /// Whether a partition has lost a disk or must leave a drained one, so that its move may use the upper half of a reserve. Moves
-    /// start and end by this one rule: if the two differed, a move could be started and given up for ever.
+    /// Whether a partition's move may use half of the destination's reserved space. It may if the partition has lost a disk or
+    /// must leave a drained one.
+    ///
+    /// Starting a move and giving it up both use this rule. With different rules, a move could be started and given up for ever.
     pub(super) fn may_use_reserve(&self, layout: &Layout, id: PartitionId) -> bool {
         let mut members = layout.row(id).into_iter().flat_map(|row| row.deciders());
         let has_weight = |member: &Member| {
@@ -41,11 +44,11 @@ impl Obstacles {
 /// How well a disk suits a partition, the best first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fit {
-    /// The disk stays above its reserve.
+    /// The partition fits without using the disk's reserved space.
     Good,
-    /// A repair or a drain fits, but the disk may then be full for clients.
+    /// The partition may need reserved space, which only repairs and drains may use. The disk may then be full for clients.
     Tight,
-    /// It fits, but an earlier copy to this disk stalled.
+    /// The partition fits, but an earlier copy to this disk stalled.
     Doubtful,
 }
 
@@ -54,9 +57,10 @@ pub(super) enum Fit {
 pub(super) struct Room<'a> {
     layout: &'a Layout,
     obstacles: &'a Obstacles,
-    /// By disk: the bytes above its reserve.
+    /// For each disk, the free bytes beyond its reserve.
     spare_bytes: Vec<u64>,
-    /// By disk: the bytes that repairs and drains may use. Other moves do not count, because they give way first.
+    /// For each disk, the bytes that repairs and drains may use. Other moves are not subtracted, because they are reverted first
+    /// when space runs out.
     repair_bytes: Vec<u64>,
 }
 
@@ -74,6 +78,7 @@ impl<'a> Room<'a> {
             spare_bytes: room(false),
             repair_bytes: room(true),
         };
+
         for (number, row) in layout.rows.iter().enumerate() {
             if row.is_joint() && !obstacles.failed_moves.is_stuck(partition(number), row) {
                 for disk in added_disks(row.deciders(), row.wanted()) {
@@ -98,6 +103,7 @@ impl<'a> Room<'a> {
             ..
         } = self.obstacles;
         let pair = (id, self.layout.disks[at].id);
+
         let fit = if failed_moves.barred.contains(&pair) {
             return None;
         } else if space.needed_bytes(id) < self.spare_bytes[at] {
@@ -109,6 +115,7 @@ impl<'a> Room<'a> {
         } else {
             return None;
         };
+
         Some(if failed_moves.stalled.contains(&pair) {
             Fit::Doubtful
         } else {
@@ -127,7 +134,8 @@ impl<'a> Room<'a> {
     }
 }
 
-/// The disks of `after` that are not in `before`. A disk that rejoins under a new identity still has most of the data.
+/// Returns the disks of `after` that are not in `before`. This leaves out a disk that rejoins as a new replica, because it still
+/// has most of the data.
 pub(super) fn added_disks<'a>(
     before: &'a [Member],
     after: &'a [Member],

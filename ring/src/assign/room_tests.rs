@@ -90,7 +90,7 @@ fn only_a_repair_or_drain_with_no_other_place_uses_the_reserve() {
     four.disks[0].standing = DiskStanding::Out;
     five.disks[0].standing = DiskStanding::Out;
     drained.disks[0].capacity_bytes = 0;
-    // 499 bytes, of which each move sets 212 aside.
+    // The disk has 499 usable bytes, and each move sets 212 aside.
     assert_eq!(moves_to(&four, &with_free(&four, &free), 2), 2);
     assert_eq!(moves_to(&five, &with_free(&five, &free), 2), 0);
     assert_eq!(moves_to(&drained, &with_free(&drained, &free), 2), 2);
@@ -186,7 +186,8 @@ fn an_estimate_puts_the_bytes_of_a_coded_store_into_its_pool() {
     assert_eq!([0, 40].map(|it| space.bytes_of(PartitionId(it))), [0, 500]);
 }
 
-/// Below level 4, sizes are estimates. The rows of a full store once waited for as much room as its fragments need.
+/// Below feature level 4, sizes are estimates. Repairing the small metadata partitions must not wait for as much space as
+/// fragments need.
 #[test]
 fn the_rows_of_a_full_coded_store_heal_without_exact_sizes() {
     let mut layout = coded(6);

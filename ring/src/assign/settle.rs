@@ -1,4 +1,4 @@
-//! The two ways out of `Joint`: forward to the new members, or back to the old ones.
+//! The two ways to end a partition's move: hand it to the new members, or return it to the old ones.
 //!
 //! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. Going forward requires the
 //! new members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
@@ -9,8 +9,8 @@ use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
 use alloc::vec::Vec;
 
-/// The successor of `layout` in which every moving row whose new members have synced in its current epoch is handed over to them;
-/// `None` if there is no such row.
+/// Returns the next layout, in which finished moves are handed over to their new members, or `None` if no move has finished.
+/// `synced` says whether a partition's new members have copied it in its current epoch.
 #[must_use]
 pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<Layout> {
     let mut next = layout.clone();
@@ -33,7 +33,7 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
 /// The successor of `layout` in which only repairs keep moving. Other rows revert to their old members, weights revert to their
 /// values before the last change, and balancing is paused.
 ///
-/// N stays as it is; rows that have not reached it wait until balancing is resumed.
+/// The number of replicas is not reverted. Partitions that have not reached it wait until balancing is resumed.
 #[must_use]
 pub fn abort(layout: &Layout) -> Layout {
     let mut next = layout.clone();
@@ -86,6 +86,7 @@ pub(super) fn joined_moves(
     let id = |member: &Member| -> Option<DiskId> {
         Some(layout.disks.get(usize::from(member.disk))?.id)
     };
+
     let mut leaving: Vec<&Member> = before.iter().filter(|m| !after.contains(m)).collect();
     for member in after.iter().filter(|member| !before.contains(member)) {
         let Some(to) = id(member) else { continue };

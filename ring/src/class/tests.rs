@@ -153,14 +153,15 @@ fn a_successor_cannot_drop_reorder_or_resize_classes() {
     }
 }
 
-/// Otherwise one cheap class would keep every lost disk's standard partitions from being rebuilt.
+/// If single copies blocked repair, one class with a single replica would keep every lost disk's standard partitions from being
+/// rebuilt.
 #[test]
 fn a_single_copy_does_not_hold_up_the_repair_of_others() {
     let layout = after(&layout(), &set(REDUCED, Some(1), &[]));
     let disk = DiskId::from_u128(1);
     let lost = after(&layout, &Change::DiskOut { disk });
     assert_eq!(spread(&lost, 0), (vec![3], vec![1, 2, 3, 4, 5]));
-    // Only an operator gives up what the disk held alone.
+    // Partitions whose only copy was on the disk stay there until an operator gives them up.
     assert_eq!(spread(&lost, 1).1[0], 0);
     let recovery = recover(&lost, Era(1), &Loss::default(), None).unwrap();
     let emptied = recovery.fates.iter().filter(|fate| **fate == Fate::Empty);
@@ -238,7 +239,7 @@ proptest! {
         let two = apply(&one, &set(ONE_ZONE, Some(1), &[])).unwrap();
         let place = |layout: &Layout, id| layout.chunk_placement().partition_of(id);
         let marked = chunk_id(random, Some(REDUCED));
-        // Even from random bytes that look like the id of a class's chunk.
+        // The id selects the right class even if its random bytes already carry a class's mark.
         for random in [random, marked] {
             for class in [None, Some(REDUCED), Some(ONE_ZONE)] {
                 let partition = place(&two, chunk_id(random, class));

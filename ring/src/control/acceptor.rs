@@ -29,7 +29,7 @@ pub struct Promise {
     pub newer: Option<Layout>,
 }
 
-/// A refusal, with the ballot to move past.
+/// A refused Prepare or Accept, with the ballot that the next attempt must exceed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusal {
     /// The highest ballot promised here.
@@ -54,10 +54,10 @@ impl Acceptor {
         accepted.is_some() && accepted > chosen.map(place)
     }
 
-    /// Answers a Prepare. `known` is what the proposer knows to be chosen, and `chosen` is what this node does. Any state change
-    /// must be durable before the promise is sent.
+    /// Answers a Prepare. `known` is the era and version of the newest chosen layout that the proposer knows. `chosen` is the
+    /// newest that this node knows. Any state change must be durable before the promise is sent.
     ///
-    /// A repeated Prepare is promised again: a ballot belongs to one proposer.
+    /// A repeated Prepare is promised again. That is safe because only one proposer ever uses a ballot.
     ///
     /// # Errors
     /// The refusal to send back.
@@ -72,11 +72,14 @@ impl Acceptor {
             return Err(self.refusal(newer));
         }
         self.promised = ballot;
+
+        // A layout that was accepted in an older era is void, and its ballot must not outrank those of the new era.
         let era = chosen.map_or(known.0, |chosen| chosen.era.max(known.0));
         if self.value.as_ref().is_some_and(|value| value.era < era) {
             self.accepted = Ballot::ZERO;
             self.value = None;
         }
+
         let value = self.value.as_ref();
         Ok(Promise {
             accepted: self.accepted,
@@ -88,7 +91,7 @@ impl Acceptor {
     /// sent.
     ///
     /// # Errors
-    /// The refusal to send back. It also refuses if a different layout of the same version is chosen.
+    /// The refusal to send back: a higher ballot was promised, or a different layout of this version or a later one is chosen.
     pub fn accept(
         &mut self,
         ballot: Ballot,

@@ -40,7 +40,7 @@ pub enum Step {
     },
 }
 
-/// The attempt.
+/// The state of one attempt to read or change the layout.
 #[derive(Clone, Debug)]
 pub struct Proposer {
     ballot: Ballot,
@@ -67,13 +67,14 @@ enum Phase {
 }
 
 impl Proposer {
-    /// An attempt at a ballot that nobody has used, from a layout that is known to be chosen.
+    /// Creates an attempt. `ballot` must be unused, and `base` must be a layout that is known to be chosen.
     #[must_use]
     pub fn new(ballot: Ballot, base: Arc<Layout>) -> Self {
         Self::under(ControlSets::of, ballot, base)
     }
 
-    /// An attempt with a different rule for who must agree on a layout: for tests that break the rule on purpose.
+    /// Like [`Proposer::new`], but `sets_of` decides which nodes must agree on a layout. Tests use this to break the quorum rule
+    /// on purpose.
     #[must_use]
     pub fn under(sets_of: fn(&Layout) -> ControlSets, ballot: Ballot, base: Arc<Layout>) -> Self {
         Self {
@@ -90,13 +91,13 @@ impl Proposer {
         }
     }
 
-    /// Its ballot.
+    /// The attempt's ballot.
     #[must_use]
     pub fn ballot(&self) -> Ballot {
         self.ballot
     }
 
-    /// The layout that it starts from.
+    /// The layout that the attempt starts from.
     #[must_use]
     pub fn base(&self) -> &Arc<Layout> {
         &self.base
@@ -108,19 +109,21 @@ impl Proposer {
         place(&self.base)
     }
 
-    /// A layout from the promises that is newer than the base and may be chosen. Its sets may have to be asked too.
+    /// Returns the layout, if any, that a promise reported as accepted and that is newer than the base. It may already be chosen,
+    /// so the nodes of its control sets may need a Prepare too.
     #[must_use]
     pub fn unsettled(&self) -> Option<&Arc<Layout>> {
         self.unsettled.as_ref()
     }
 
-    /// The proposed layout. Its sets may have to be asked too. It is accepted only if no unsettled layout turns up.
+    /// Returns the layout passed to [`Proposer::propose`]. The nodes of its control sets may need a Prepare too. It is sent in an
+    /// Accept only if no promise reports a layout newer than the base.
     #[must_use]
     pub fn proposal(&self) -> Option<&Arc<Layout>> {
         self.proposal.as_ref()
     }
 
-    /// The first step.
+    /// Starts the attempt, and returns the driver's first step.
     pub fn start(&mut self) -> Step {
         self.go_on_preparing()
     }
@@ -176,7 +179,7 @@ impl Proposer {
     /// promise first: once any node has accepted a layout, nothing can be decided without that layout's sets.
     ///
     /// # Errors
-    /// If it is not a valid successor.
+    /// If `next` is not a valid successor, or the attempt is not waiting for a decision.
     pub fn propose(&mut self, next: Layout) -> Result<Step, LayoutError> {
         if self.phase != Phase::Deciding {
             return Err("a layout can only be proposed in the deciding phase".into());
@@ -188,7 +191,8 @@ impl Proposer {
     }
 
     fn go_on_preparing(&mut self) -> Step {
-        // Sets that were asked earlier have already answered, so `unsettled` reflects all the sets asked so far.
+        // An unsettled layout takes priority over our proposal. Ask its control sets only once the base's have promised, because
+        // until then a promise may still replace it.
         let next = self.unsettled.clone().or_else(|| self.proposal.clone());
         let mut wanted = (self.sets_of)(&self.base);
         if self.verdict(&wanted) == Verdict::Reached
@@ -196,12 +200,14 @@ impl Proposer {
         {
             wanted = wanted.and(&(self.sets_of)(next));
         }
+
         let members = wanted.members();
         let unasked: Vec<NodeId> = members
             .into_iter()
             .filter(|node| !self.asked.contains(*node))
             .collect();
         self.asked = core::mem::take(&mut self.asked).and(&wanted);
+
         match (self.verdict(&wanted), next) {
             (Verdict::Impossible, _) => self.fail(),
             _ if !unasked.is_empty() => Step::Prepare(unasked),

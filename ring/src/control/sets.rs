@@ -80,7 +80,7 @@ impl ControlSets {
         self.sets.iter().any(|set| set.members.contains(&node))
     }
 
-    /// Where a vote stands: `yes` and `no` say how each node has answered.
+    /// Returns whether every set has reached its quorum, or still can. `yes` and `no` say how each node has answered.
     #[must_use]
     pub fn verdict(&self, yes: impl Fn(NodeId) -> bool, no: impl Fn(NodeId) -> bool) -> Verdict {
         let mut verdict = Verdict::Reached;

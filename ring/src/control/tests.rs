@@ -1,4 +1,4 @@
-//! The control register's two machines, round by round.
+//! Tests of the control register's acceptor and proposer, round by round.
 
 use super::*;
 use crate::ballot::Ballot;
@@ -93,7 +93,7 @@ fn an_acceptor_never_goes_below_what_it_promised() {
         acceptor.prepare(at(7), (Era(0), 5), None),
         Ok(shows(6, &next))
     );
-    // Who knows it to be chosen need not be shown it.
+    // The promise omits the layout if the proposer already knows that it is chosen.
     let known = acceptor.prepare(at(8), (Era(0), 6), None);
     assert_eq!(
         known,
@@ -132,7 +132,7 @@ fn a_successor_is_proposed_when_a_majority_shows_nothing_newer() {
     let mut proposer = Proposer::new(at(10), base());
     assert_eq!(proposer.start(), Step::Prepare(ids(&[0, 1, 2])));
     assert_eq!(proposer.promised(id(0), nothing()), Step::Wait);
-    // Counted once, and only of who was asked.
+    // A repeated promise does not count, nor does one from a node that was not asked.
     assert_eq!(proposer.promised(id(0), nothing()), Step::Wait);
     assert_eq!(proposer.promised(id(5), nothing()), Step::Wait);
     assert_eq!(proposer.promised(id(2), nothing()), Step::Decide);
@@ -172,7 +172,7 @@ fn the_sets_of_what_is_unsettled_are_asked_before_it_is_settled() {
         proposer.promised(id(1), shows(7, &moving)),
         Step::Prepare(ids(&[3, 4]))
     );
-    // One of the new set has seen what came after, in a set that was not asked yet.
+    // A member of the new set reports a later layout, whose control set has not been asked yet.
     let later = layout(9, &[4, 5, 6], &[2, 3, 4], "later");
     let more = proposer.promised(id(3), shows(9, &later));
     assert_eq!(more, Step::Prepare(ids(&[5, 6])));
@@ -210,7 +210,7 @@ fn a_change_of_the_control_set_takes_a_majority_of_each() {
     for node in [3, 4, 5, 0] {
         assert_eq!(proposer.accepted(id(node)), Step::Wait);
     }
-    // Without a majority of the old set it cannot be.
+    // The layout cannot be chosen without a majority of the old set.
     assert_eq!(proposer.silent(id(1)), Step::Wait);
     assert_eq!(
         proposer.refused(id(2), refusal(12)),
@@ -218,7 +218,7 @@ fn a_change_of_the_control_set_takes_a_majority_of_each() {
     );
 }
 
-/// Accepted by one member, it would have to be settled before anything else, and nobody could.
+/// If one member accepted such a layout, it would have to be settled before any other change. That needs the unreachable nodes.
 #[test]
 fn a_control_set_that_does_not_answer_is_never_accepted() {
     let proposing = || {
@@ -235,7 +235,7 @@ fn a_control_set_that_does_not_answer_is_never_accepted() {
     assert_eq!(proposer.silent(id(3)), Step::Wait);
     assert_eq!(proposer.promised(id(4), nothing()), Step::Wait);
     assert_eq!(proposer.silent(id(5)), Step::Failed { past: Ballot::ZERO });
-    // What one of them shows to be unsettled comes before the own proposal.
+    // An unsettled layout that a new member reports takes priority over our proposal.
     let mut proposer = proposing();
     let other = layout(6, &[3, 4, 5], &[0, 1, 2], "other");
     assert_eq!(proposer.promised(id(3), shows(7, &other)), Step::Wait);
@@ -302,8 +302,8 @@ fn only_a_next_version_with_an_overlapping_control_set_may_follow() {
     }
 }
 
-/// A recovery forms a layout without this register: what an old member accepted before, at whatever ballot, must not
-/// hide what is accepted after it.
+/// A recovery creates a layout without using the register. A layout that was accepted before the recovery must not hide one
+/// accepted after it, even if its ballot is higher.
 #[test]
 fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
     let old = layout(6, &[0, 1, 2], &[], "old era");
@@ -314,7 +314,7 @@ fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
         assert_eq!(acceptor.accept(at(50), &old, None), Ok(()));
         acceptor
     };
-    // Both by the asker's word and by what the node knows itself.
+    // The acceptor learns of the new era either from the Prepare or from its own chosen layout.
     let place_of_recovered = place(&recovered);
     for (known, chosen) in [
         (place_of_recovered, None),
@@ -350,7 +350,7 @@ fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
     );
 }
 
-/// Whatever a proposer makes of the newest layout: a process that cannot read what is stored must not come in again.
+/// No proposal may lower the feature level. That would admit processes that cannot read the stored data.
 #[test]
 fn no_layout_follows_one_of_a_higher_feature_level() {
     use crate::level::Level;

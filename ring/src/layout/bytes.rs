@@ -1,5 +1,6 @@
-//! The encoding of a layout: its fields in order, as postcard writes them, except that N and the feature level share a byte.
-//! Storage classes are encoded only from the level that introduced them, and revoked ids and pools only if there are any.
+//! The encoding of a layout: its fields in order, as postcard writes them, except that the number of replicas (N) and the feature
+//! level share a byte. Storage classes are encoded only from the level that introduced them, and revoked ids and pools only if
+//! there are any.
 //!
 //! The first release has no levels and reads that byte as N, which must be 1, 3 or 5. So it accepts layouts of level 0, whose
 //! encoding is unchanged, and refuses all others, wherever they come from.
@@ -13,7 +14,7 @@ use core::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// N occupies this many low bits, and the level the bits above them.
+/// The number of replicas occupies this many low bits of a byte, and the feature level the bits above them.
 const LEVEL_SHIFT: u32 = 3;
 const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 
@@ -36,7 +37,7 @@ struct Fields {
     rows: Vec<Row>,
 }
 
-/// An N that is too large for its bits stays invalid.
+/// Packs the number of replicas and the feature level into one byte. Too large a number is clamped to 7, which is still invalid.
 fn replicas_and_level(layout: &Layout) -> u8 {
     layout.replicas.min(REPLICAS_MASK) | (layout.level.0 << LEVEL_SHIFT)
 }
@@ -83,6 +84,7 @@ impl Serialize for Layout {
             &self.disks,
             &self.rows,
         );
+
         if has_pools {
             (fields, &self.classes, &self.revoked, &self.pools).serialize(serializer)
         } else if has_revoked {
@@ -112,6 +114,7 @@ impl<'de> Visitor<'de> for LayoutVisitor {
         }
         let has_revoked = fields.flags & HAS_REVOKED != 0;
         let has_pools = fields.flags & HAS_POOLS != 0;
+
         let mut layout = Layout::from(fields);
         if has_revoked || has_pools || layout.level >= level::STORAGE_CLASSES {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;

@@ -69,7 +69,7 @@ fn a_row_gives_the_rule_of_its_members_identities() {
     assert_eq!(layout.node_of(DiskId::from_u128(99)), None);
 }
 
-/// A layout comes from the network and from disk: each broken invariant is told, none panics.
+/// Layouts come from the network and from disk, so each broken invariant must return an error and not panic.
 #[test]
 fn every_broken_invariant_is_refused() {
     type Breakage = (&'static str, fn(&mut Layout));
@@ -129,7 +129,7 @@ fn a_disk_can_be_lost_only_while_others_are_a_majority() {
     let can_lose = |layout: &Layout, disk| layout.can_lose(DiskId::from_u128(disk));
     assert!(can_lose(&layout, 10) && can_lose(&layout, 31));
     layout.disks[1].standing = DiskStanding::Out;
-    // One of two that are left; the new member of the second row decides nothing yet.
+    // Disk 10 is one of only two voters left. The second row's new member does not count as a voter yet.
     assert!(!can_lose(&layout, 10));
     assert!(can_lose(&layout, 31));
     layout.disks[1].standing = DiskStanding::In;
@@ -161,8 +161,8 @@ fn a_layout_reads_back_from_its_bytes() {
     }
 }
 
-/// The first release reads N in the byte behind cluster, era and version, and refuses a layout where that is not 1, 3
-/// or 5. This is all that keeps it from going on in a cluster whose stored forms it cannot read.
+/// The first release reads the byte after cluster, era and version as the number of replicas, and refuses anything but 1, 3 or 5.
+/// Only this keeps it from running in a cluster whose stored formats it cannot read.
 #[test]
 fn the_first_release_reads_a_layout_at_level_0_and_no_other() {
     type Head = (ClusterId, Era, u64, u8);

@@ -1,7 +1,8 @@
 //! Disks that hang or are missing while their node answers.
 //!
-//! Such a disk is out after the same time as a node that is down. A disk that is out never returns, so it stays in unless the
-//! others can really take its place. It is then *overdue*: its replicas are rebuilt elsewhere, and what only it can hold waits.
+//! Such a disk is marked out after the same time as a node that is down. That cannot be undone, so it happens only if the other
+//! disks can take everything that the disk holds. Otherwise the disk is *overdue*: it stays in, its replicas are rebuilt
+//! elsewhere, and data that fits nowhere else waits for its return.
 
 use super::brakes::FILL_PERCENT;
 use super::{Facts, LivenessSettings};
@@ -21,8 +22,8 @@ impl AbsentDisks {
         self.0 = absent.iter().map(since).collect();
     }
 
-    /// The next disk to mark out, and the disks that are overdue. One is marked at a time, so that each is judged on a layout
-    /// without the one before.
+    /// Returns the next disk to mark out, and the overdue disks, whose replicas should be rebuilt elsewhere. Only one disk is
+    /// marked out at a time, so that each decision sees the result of the previous one.
     pub(super) fn judge(
         &self,
         now_ms: u64,
@@ -46,6 +47,7 @@ impl AbsentDisks {
         if due.is_empty() {
             return (None, due);
         }
+
         let away = layout.disks.iter().filter(is_away);
         let survivors = Survivors {
             layout,
@@ -59,7 +61,7 @@ impl AbsentDisks {
     }
 }
 
-/// The disks that serve.
+/// The disks that still work, for judging whether they can replace an absent one.
 struct Survivors<'a> {
     layout: &'a Layout,
     away: BTreeSet<DiskId>,
@@ -67,7 +69,7 @@ struct Survivors<'a> {
 }
 
 impl Survivors<'_> {
-    /// Whether anything of an absent disk may be rebuilt without an operator.
+    /// Whether an absent disk's data may be rebuilt elsewhere without an operator's decision.
     fn may_rebuild(&self, id: DiskId, settings: &LivenessSettings) -> bool {
         let (disk, node) = (self.layout.disk(id), self.layout.node_of(id));
         disk.is_some_and(|(_, disk)| disk.standing == DiskStanding::In)
@@ -75,7 +77,7 @@ impl Survivors<'_> {
             && self.are_enough_in(settings.in_min_percent)
     }
 
-    /// Whether everything on a disk has another place, so that it can be given up.
+    /// Whether the other disks can take everything that this disk holds, so that it can be marked out.
     fn can_replace(&self, id: DiskId) -> bool {
         let layout = self.layout;
         let (Some((at, disk)), Some(node)) = (layout.disk(id), layout.node_of(id)) else {
@@ -90,7 +92,8 @@ impl Survivors<'_> {
             && self.have_room(node, at, &replicas, true)
     }
 
-    /// Whether rebuilding a disk's replicas would not fill the others. With a code, replicas hold little more than names.
+    /// Whether the other disks have space for this disk's replicas. Always true if `STANDARD` is erasure-coded, because replicas
+    /// then hold little more than metadata.
     fn have_room_for_replicas(&self, id: DiskId) -> bool {
         let place = self.layout.disk(id).zip(self.layout.node_of(id));
         self.layout.standard_code().is_some()
@@ -113,7 +116,8 @@ impl Survivors<'_> {
         replicas
     }
 
-    /// Whether those on the given nodes can keep copies as far apart as all disks do now.
+    /// Whether the working disks on the nodes that `counts` selects can spread replicas over nodes and zones as well as all disks
+    /// do now.
     fn keep_copies_apart(&self, counts: impl Fn(&NodeEntry) -> bool) -> bool {
         let is_in = |disk: &DiskEntry, node: &NodeEntry| {
             disk.standing == DiskStanding::In && node.standing != NodeStanding::Out
@@ -125,7 +129,8 @@ impl Survivors<'_> {
         caps.is_some_and(|(before, after)| !after.is_looser_than(before))
     }
 
-    /// Whether those on the given nodes have room for every pool that has a member on the disk at `at`.
+    /// Whether the working disks on the nodes that `counts` selects can spread the fragments of every pool that uses disk number
+    /// `at`.
     fn keep_fragments_apart(&self, at: usize, counts: impl Fn(&NodeEntry) -> bool) -> bool {
         let layout = self.layout;
         let mut pools = layout.live_pools().filter(|pool| {
@@ -155,7 +160,8 @@ impl Survivors<'_> {
         left * 100 >= all.saturating_mul(percent)
     }
 
-    /// Whether there is room for what the disk at `at` holds. It may have to stay on the node `own`, or in its zone.
+    /// Whether the working disks have space for the data of disk number `at`, whose node is `own`. If the failure domains keep
+    /// that data on its node or in its zone, only the space there counts.
     fn have_room(
         &self,
         own: &NodeEntry,
@@ -172,6 +178,7 @@ impl Survivors<'_> {
         let may_take = |node: &NodeEntry| {
             node.id == own.id || (may_leave_node && (may_leave_zone || node.zone == own.zone))
         };
+
         let (mut used_bytes, mut held, mut free_bytes) = (0_u128, 0_u128, 0_u128);
         for (disk, replicas) in self.layout.disks.iter().zip(replicas) {
             let Some(used) = self
@@ -188,6 +195,8 @@ impl Survivors<'_> {
                 free_bytes += u128::from(disk.size_bytes.saturating_sub(*used));
             }
         }
+
+        // The absent disk reports no size, so estimate it from the average replica on the others.
         let needed_bytes = (used_bytes * replicas[at]).checked_div(held).unwrap_or(0);
         needed_bytes * 100 <= free_bytes * FILL_PERCENT
     }
@@ -203,7 +212,7 @@ mod tests {
     use crate::topology::{DiskSpec, NodeSpec, Topology};
     use alloc::{format, vec};
 
-    /// Disk 12 is the second one of node 1. Each has 1,000 bytes.
+    /// Builds a cluster whose disks have 1,000 bytes each. Disk 12 is the second disk of node 1.
     fn layout(nodes: u128, disks: u128, replicas: u8) -> Layout {
         let disk = |id| DiskSpec {
             id: DiskId::from_u128(id),

@@ -21,7 +21,7 @@ pub enum Brake {
     OtherZone,
     /// Too few nodes would stay in.
     TooManyOut,
-    /// The nodes that are left could not keep copies apart as they are now.
+    /// The remaining nodes could not spread copies over as many nodes and zones as now.
     TooFewPlaces,
     /// The disks that are left have no room for what the node holds.
     TooFewBytes,
@@ -46,7 +46,7 @@ impl fmt::Display for Brake {
 /// The percentage of free space that a repair may fill.
 pub(super) const FILL_PERCENT: u128 = 90;
 
-/// What the brakes are based on, at one moment.
+/// A snapshot of the cluster, for deciding whether it is safe to mark a node out.
 pub(super) struct Brakes<'a> {
     layout: &'a Layout,
     used_bytes: BTreeMap<crate::id::DiskId, u64>,
@@ -54,8 +54,8 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they do not count, and
-    /// those of a pool only while they move.
+    /// For each node, whether it holds a standard partition or a pool's moving partition. Other partitions do not count, because
+    /// they may have nowhere to go.
     holds: Vec<bool>,
 }
 
@@ -82,6 +82,7 @@ impl<'a> Brakes<'a> {
                 }
             }
         }
+
         let silent: BTreeSet<_> = silent.iter().collect();
         let nodes = layout.nodes.iter();
         Self {
@@ -102,12 +103,12 @@ impl<'a> Brakes<'a> {
         self.is_out[node] = true;
     }
 
-    /// Whether there is anything to rebuild.
+    /// Whether marking a node out would change anything: it holds partitions, or has a disk with a weight.
     pub(super) fn is_needed(&self, node: usize) -> bool {
         self.holds[node] || self.weighs(node)
     }
 
-    /// The brake that keeps a node from being marked out now.
+    /// Returns the reason not to mark a node out now, if there is one.
     pub(super) fn check(&self, node: usize, settings: &LivenessSettings) -> Option<Brake> {
         if !self.is_needed(node) {
             return None;
@@ -145,7 +146,7 @@ impl<'a> Brakes<'a> {
         wide(left).saturating_mul(100) >= wide(all.len()).saturating_mul(percent)
     }
 
-    /// Whether a node has a disk that gets partitions while the node takes part.
+    /// Whether a node has a disk that is in service and has a weight.
     fn weighs(&self, node: usize) -> bool {
         let of_node = |disk: &&DiskEntry| usize::from(disk.node) == node;
         let mut disks = self.layout.disks.iter().filter(of_node);
@@ -188,8 +189,8 @@ impl<'a> Brakes<'a> {
         needed * 100 <= free * FILL_PERCENT
     }
 
-    /// The estimated size of that many replicas, from the disks that have reported theirs: a node that left before monitoring
-    /// started may never have reported.
+    /// Estimates the size of `replicas` replicas from the average on the disks that have reported. A node that went down before
+    /// monitoring started has never reported its own sizes.
     fn mean_bytes(&self, replicas: u64) -> u128 {
         let disks = self.layout.disks.iter().zip(&self.replicas);
         let known = disks.filter_map(|(disk, count)| Some((self.used_bytes.get(&disk.id)?, count)));

@@ -15,16 +15,16 @@ struct Report {
     silent_ms: u64,
 }
 
-/// The summary. If no report is fresh, everything is false.
+/// What the recent reports say about one node. If there are none, all flags are false.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
-    /// More reporters hear it than miss it.
+    /// Most reporters have heard from the node recently.
     pub(super) is_heard: bool,
-    /// At least as many miss it as hear it.
+    /// At least half of the reporters have not heard from the node recently.
     pub(super) is_suspect: bool,
-    /// Enough reporters have long missed it, and they outnumber those that hear it.
+    /// Enough reporters have not heard from the node for `down_after_ms`, and they outnumber those that still hear it.
     pub(super) is_down: bool,
-    /// The shortest silence among those reporters.
+    /// The shortest silence among the reporters that consider the node down, or 0 if it is not down.
     pub(super) agreed_ms: u64,
 }
 
@@ -37,9 +37,10 @@ impl Reports {
         self.0.insert(reporter, Report { at_ms, silent_ms });
     }
 
-    /// Judges the reports about `about`, which cannot have been silent for longer than `silent_most_ms`. A reporter that is
-    /// itself down does not count: its own network may be at fault. If there is no other reporter, the nodes it hears still
-    /// count as heard: otherwise nodes that were all cut off at once, and reported each other down, would never be up again.
+    /// Sums up the reports about the node `about`, capping each reported silence at `silent_most_ms`.
+    ///
+    /// A reporter that is itself down is ignored, because its own network may be at fault. But if all reporters are down, their
+    /// reports of hearing the node count. Otherwise nodes that were all cut off at once would never be up again.
     pub(super) fn judge(
         &self,
         now_ms: u64,
@@ -62,6 +63,7 @@ impl Reports {
         let is_anyone_up = others
             .clone()
             .any(|node| !is_down(node.id) && fresh(node.id).is_some());
+
         let mut zones_of_all = BTreeSet::new();
         let mut zones = BTreeSet::new();
         let (mut hearing, mut missing, mut agreeing) = (0_usize, 0_usize, 0_usize);
@@ -89,6 +91,7 @@ impl Reports {
                 agreed_ms = agreed_ms.min(report.silent_ms);
             }
         }
+
         let (reporters, distinct_zones) = if layout.nodes.len() < 3 {
             (1, 1)
         } else {

@@ -1,12 +1,12 @@
-//! Who is alive (docs/internals/design/moves.md): suspect, down, out, and in again.
+//! Failure detection: decides when a node is suspect, down, out, and in again (docs/internals/design/moves.md).
 //!
 //! This is a state machine. Nodes report how long others have been silent ([`Liveness::observe`]), disks report how long their
 //! syncs take ([`Liveness::observe_sync`]), and [`Liveness::tick`] returns the verdicts. The state is not stored anywhere else: a
 //! new conductor starts empty, and is as cautious as if everything had just started.
 //!
-//! - *suspect*: some reporters miss it, at least as many as hear it. It is routed around;
-//! - *down*: enough reporters, in distinct zones if there are several, have long missed it, and they outnumber those that hear
-//!   it;
+//! - *suspect*: at least half of the reporters have not heard from the node recently. Requests avoid it;
+//! - *down*: enough reporters, in distinct zones if there are several, have not heard from it for long, and they outnumber those
+//!   that have;
 //! - *out*: down for so long that its partitions go to others, unless a brake ([`Brake`]) holds it;
 //! - *returning*: heard again, but not yet for long enough. The more often a node has flapped, the longer that takes.
 //!
@@ -35,7 +35,7 @@ use slow::SlowDisk;
 /// A conclusion drawn from the observations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Some nodes miss this one: route around it. Reported once.
+    /// At least half of the reporters do not hear this node, so requests should avoid it. Reported once.
     Suspect(NodeId),
     /// The node is down. Reported once.
     Down(NodeId),
@@ -45,7 +45,7 @@ pub enum Verdict {
     Up(NodeId),
     /// The node's partitions must go to others: set its standing to out. Repeated until the layout says so.
     Out(NodeId),
-    /// The node would be out but for a brake. Reported once for each reason.
+    /// The node has been down long enough to be marked out, but a safety check prevents that. Reported once for each reason.
     Held(NodeId, Brake),
     /// The node is out and has been back for long enough: set its standing to in. Repeated until the layout says so.
     BackIn(NodeId),
@@ -60,41 +60,41 @@ pub enum Verdict {
 /// A node's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
-    /// Heard.
+    /// The other nodes hear from the node.
     Up,
-    /// Some reporters miss it.
+    /// At least half of the reporters have not heard from the node recently.
     Suspect,
-    /// Enough reporters have missed it for a long time.
+    /// Enough reporters have not heard from the node for a long time.
     Down,
-    /// Heard again, but not yet for long enough.
+    /// The node answers again, but not yet for long enough to count as up.
     Returning,
 }
 
 /// A node's state, for display.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NodeState {
-    /// Its health.
+    /// The node's health.
     pub health: Health,
-    /// When it entered this state, by the clock passed to `tick`. If it is down, when it was last heard.
+    /// When the node entered this state, by the clock passed to `tick`. If it is down, when it was last heard.
     pub since_ms: u64,
-    /// When it will be out, if it stays down and no brake holds it; or when it will be up, if it is still heard.
+    /// For a node that is down, when it is due to be marked out. For a returning node, when it will count as up.
     pub due_ms: Option<u64>,
-    /// How often it went down recently.
+    /// How often the node went down recently.
     pub flaps: u32,
-    /// The brake that keeps it from being marked out, or would if that were due now.
+    /// The safety check that keeps the node from being marked out, or that would if the node were due now.
     pub held: Option<Brake>,
 }
 
-/// Other inputs to the verdicts.
+/// What the caller knows about the disks, as input to [`Liveness::tick`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
-    /// Disks whose identity has ended: a failed sync, an old copy, or bit rot that cannot be pinpointed.
+    /// Disks that can no longer be trusted: a sync failed, the disk is an old copy, or it has bit rot that cannot be pinpointed.
     pub lost: &'a [DiskId],
     /// How many bytes each disk holds, if known. If none is known, free space is not checked.
     pub used_bytes: &'a [(DiskId, u64)],
 }
 
-/// The state machine.
+/// The failure detector. It collects reports about nodes and disks, and turns them into verdicts.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     settings: LivenessSettings,
@@ -114,11 +114,11 @@ struct Watched {
     reports: Reports,
     health: Health,
     since_ms: u64,
-    /// When it was last heard before it most recently went down.
+    /// When the node was last heard before it most recently went down.
     silent_since_ms: u64,
-    /// Since when it has been down; kept while it is returning, so that a flapping node is eventually out.
+    /// Since when the node has been down; kept while it is returning, so that a flapping node is eventually out.
     down_since_ms: u64,
-    /// Since when it has been continuously observed to be down.
+    /// Since when the node has been continuously observed to be down.
     confirmed_since_ms: u64,
     flaps: u32,
     last_flap_ms: u64,
@@ -126,9 +126,9 @@ struct Watched {
     /// The brake that would apply to a node that is down but not yet due to be out.
     would_hold: Option<Brake>,
     was_out: bool,
-    /// When it first appeared in the layout; `None` if that was before monitoring started.
+    /// When the node first appeared in the layout; `None` if that was before monitoring started.
     joined_ms: Option<u64>,
-    /// Whether it has appeared in a layout passed to `tick`.
+    /// Whether the node has appeared in a layout passed to `tick`.
     is_known: bool,
 }
 
@@ -208,12 +208,13 @@ impl Liveness {
         let is_first = self.last_tick_ms.is_none();
         let last = self.last_tick_ms.replace(now_ms).unwrap_or(now_ms);
         if now_ms.saturating_sub(last) > self.settings.report_ttl_ms {
-            // There was a gap in monitoring: restart whatever must be observed continuously.
+            // Monitoring was interrupted, so restart the timers that need continuous observation.
             for watched in self.watched.values_mut() {
                 watched.restart(now_ms);
             }
             self.absent = AbsentDisks::default();
         }
+
         self.watched.retain(|id, _| layout.node(*id).is_some());
         let known: BTreeSet<DiskId> = layout.disks.iter().map(|disk| disk.id).collect();
         self.disks.retain(|id, _| known.contains(id));
@@ -225,6 +226,8 @@ impl Liveness {
                 watched.joined_ms = Some(now_ms);
             }
         }
+
+        // Judge the nodes.
         let evidence = self.judge(now_ms, layout);
         for node in &layout.nodes {
             let is_out = node.standing == NodeStanding::Out;
@@ -244,11 +247,14 @@ impl Liveness {
             }
         }
         self.put_out(now_ms, layout, facts, &evidence, &mut verdicts);
+
+        // Judge the disks: lost ones, absent ones, and then slow ones.
         for disk in &layout.disks {
             if disk.standing == DiskStanding::In && facts.lost.contains(&disk.id) {
                 verdicts.push(Verdict::DiskOut(disk.id));
             }
         }
+
         let is_silent = |it: &Watched| matches!(it.health, Health::Suspect | Health::Down);
         let silent = self.watched.iter().filter(|(_, it)| is_silent(it));
         let silent = silent.map(|(id, _)| *id).collect();
@@ -258,6 +264,7 @@ impl Liveness {
         self.overdue = overdue;
         self.add_overdue_nodes(layout);
         verdicts.extend(out.map(Verdict::DiskOut));
+
         for (id, disk) in &mut self.disks {
             verdicts.extend(disk.change(now_ms, &self.settings).map(|is_slow| {
                 if is_slow {
@@ -270,7 +277,8 @@ impl Liveness {
         verdicts
     }
 
-    /// Lack of space holds a node in because of its fragments, if `STANDARD` has a code. Its rows need not wait for that.
+    /// Marks a node's disks overdue if `STANDARD` is erasure-coded and lack of space keeps the node from being marked out. Only
+    /// its fragments lack space then, so its replicated metadata can be rebuilt now.
     fn add_overdue_nodes(&mut self, layout: &Layout) {
         let is_held = |disk: &&DiskEntry| {
             let node = layout.nodes.get(usize::from(disk.node));
@@ -302,7 +310,7 @@ impl Liveness {
         nodes.collect()
     }
 
-    /// Reports nodes as out, as far as the brakes allow.
+    /// Adds [`Verdict::Out`] for each node that has been down long enough, or [`Verdict::Held`] if a safety check prevents that.
     fn put_out(
         &mut self,
         now_ms: u64,
@@ -315,6 +323,7 @@ impl Liveness {
             self.proposed.clear();
             self.proposed_for = layout.version;
         }
+
         let is_due = |id: NodeId| {
             let watched = self.watched.get(&id);
             let is_seen_down = evidence.get(&id).is_some_and(|evidence| evidence.is_down);
@@ -329,6 +338,7 @@ impl Liveness {
                 (is_new, since.unwrap_or(now_ms), node.id, index)
             })
             .collect();
+
         let mut held = BTreeMap::new();
         let waits = |node: &NodeEntry| {
             let health = self.watched.get(&node.id).map(|watched| watched.health);
@@ -341,6 +351,7 @@ impl Liveness {
             .filter(|(_, node)| waits(node))
             .map(|(index, node)| (node.id, index))
             .collect();
+
         let mut would_hold = BTreeMap::new();
         if !due.is_empty() || !waiting.is_empty() {
             // Nodes that were already reported come first: their change may be in progress.
@@ -368,6 +379,7 @@ impl Liveness {
                 would_hold.extend(brakes.check(index, &self.settings).map(|brake| (id, brake)));
             }
         }
+
         for (id, watched) in &mut self.watched {
             let brake = held.get(id).copied();
             if let Some(brake) = brake.filter(|brake| watched.held != Some(*brake)) {
@@ -398,11 +410,11 @@ impl Watched {
         }
     }
 
-    /// Restarts whatever must be observed continuously.
+    /// Restarts the timers that need continuous observation, after a gap in monitoring.
     const fn restart(&mut self, now_ms: u64) {
         self.confirmed_since_ms = now_ms;
         if matches!(self.health, Health::Down) {
-            // It may have come back in the meantime, so let fresh reports decide whether it is down, and for how long.
+            // The node may have come back in the meantime, so let fresh reports decide whether it is down, and for how long.
             self.health = Health::Suspect;
         }
         if matches!(self.health, Health::Returning) {
@@ -410,7 +422,8 @@ impl Watched {
         }
     }
 
-    /// A node that is out must prove that it is back, whatever its health was before.
+    /// Records whether the layout lists the node as out. A node that was just marked out must be heard steadily before it is up
+    /// again, even if it seemed healthy.
     const fn note_standing(&mut self, now_ms: u64, is_out: bool) {
         if is_out && !self.was_out && !matches!(self.health, Health::Down) {
             self.health = Health::Returning;
@@ -452,6 +465,7 @@ impl Watched {
             }
             other => other,
         };
+
         if next == self.health {
             return None;
         }
@@ -470,7 +484,7 @@ impl Watched {
         self.confirmed_since_ms = now_ms;
     }
 
-    /// When it will be out, or up, if nothing changes.
+    /// Returns when a node that is down is due to be marked out, or when a returning node will be up.
     fn due_ms(&self, settings: &LivenessSettings) -> Option<u64> {
         match self.health {
             Health::Up | Health::Suspect => None,
@@ -482,7 +496,7 @@ impl Watched {
         }
     }
 
-    /// Whether it has been down long enough to be marked out.
+    /// Whether the node has been down long enough to be marked out.
     fn is_due(&self, now_ms: u64, settings: &LivenessSettings) -> bool {
         self.health == Health::Down
             && now_ms.saturating_sub(self.down_since_ms) >= settings.out_after_ms

@@ -1,4 +1,4 @@
-//! The thresholds of the state machine.
+//! The thresholds of failure detection.
 
 /// The settings of [`super::Liveness`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,13 +14,13 @@ pub struct LivenessSettings {
     /// How long a node must be heard continuously before it counts as back, in milliseconds. Doubles each time it goes down
     /// again.
     pub steady_ms: u64,
-    /// The upper limit for that time, in milliseconds.
+    /// The limit up to which `steady_ms` doubles, in milliseconds.
     pub steady_max_ms: u64,
     /// How long a node must avoid going down for one flap to be forgotten, in milliseconds.
     pub flap_forget_ms: u64,
-    /// The minimum percentage of nodes that stay in.
+    /// The percentage of nodes, and of disks, that must remain in service when one is marked out automatically.
     pub in_min_percent: u64,
-    /// A sync that takes longer is slow, in milliseconds.
+    /// The duration above which a sync counts as slow, in milliseconds.
     pub slow_over_ms: u64,
     /// How long syncs must be slow before the disk counts as slow, and fast before it no longer does, in milliseconds.
     pub slow_for_ms: u64,

@@ -7,7 +7,7 @@ use super::LivenessSettings;
 pub(super) struct SlowDisk {
     is_slow: bool,
     was_slow: bool,
-    /// Since when the syncs have contradicted the disk's state, slow or fast.
+    /// Since when the syncs have been fast although `is_slow` is set, or slow although it is not.
     differs_since_ms: Option<u64>,
     last_ms: u64,
 }
@@ -33,7 +33,7 @@ impl SlowDisk {
         }
     }
 
-    /// Whether it has become slow or fast since the last call. A disk that has stopped syncing is not slow.
+    /// Returns whether the disk is slow, if that has changed since the last call. A disk that has stopped syncing is not slow.
     pub(super) fn change(&mut self, now_ms: u64, settings: &LivenessSettings) -> Option<bool> {
         let quiet_ms = now_ms.saturating_sub(self.last_ms);
         if quiet_ms > settings.slow_for_ms.saturating_mul(10) {

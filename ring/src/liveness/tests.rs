@@ -1,4 +1,4 @@
-//! Histories a person can read, and the brakes against any history.
+//! Tests of failure detection: a table of scenarios, and a property test of the limits on marking nodes out.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
@@ -36,7 +36,7 @@ fn layout(words: &[(String, String)], replicas: u8) -> Layout {
     first_layout(&topology, 64).unwrap()
 }
 
-/// A cluster as the table's words make it.
+/// A simulated cluster, driven by the commands in `testdata/liveness.txt`.
 struct World {
     layout: Layout,
     liveness: Liveness,
@@ -90,7 +90,7 @@ impl World {
         self.layout.nodes.iter().map(|node| node.id).collect()
     }
 
-    /// One second: everybody who is there hears whom it can, and reports.
+    /// Simulates one second, in which every running node hears the nodes that it can reach, and reports.
     fn second(&mut self, is_watched: bool) -> Vec<Verdict> {
         self.now_ms += 1_000;
         let ids = self.ids();
@@ -249,8 +249,8 @@ fn histories_go_as_the_table_says() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// Whoever proposed an Out loses it when another change of the layout comes first; so two are never out where the
-/// brakes allow one, though the first was slow to be carried out.
+/// An `Out` verdict counts against the limits until the layout's version changes. So even if it is slow to be applied, two nodes
+/// are never marked out where the limits allow only one.
 #[test]
 fn an_out_on_its_way_counts() {
     let mut world = World::new("a:x b:x c:x d:x e:x f:x");
@@ -269,23 +269,23 @@ fn an_out_on_its_way_counts() {
         }
     }
     assert_eq!(seen, [Verdict::Out(e)]);
-    // Nobody carries it out; d is due too, and its name comes first.
+    // The verdict for e is not applied. Node d becomes due too, and sorts before e, but must wait.
     for _ in 0..100 {
         assert_eq!(outs(world.second(true)), [Verdict::Out(e)]);
     }
-    // Even if it comes back: somebody may be proposing it.
+    // Node d must wait even if e comes back, because a proposal to mark e out may be under way.
     world.silent.remove(&e);
     for _ in 0..100 {
         assert_eq!(outs(world.second(true)), []);
     }
-    // Another version without it: it was lost, and the other one's turn has come.
+    // A new version in which e is still in voids that proposal, so now d is marked out.
     world.layout.version += 1;
     assert_eq!(outs(world.second(true)), [Verdict::Out(world.id("d"))]);
 }
 
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(32))]
-    /// Whatever is reported by whomever, and whenever verdicts are carried out: the brakes hold.
+    /// The limits on marking nodes out hold for any reports, and for any delay in applying verdicts.
     #[test]
     fn no_history_outs_more_than_the_brakes_allow(
         zones in proptest::collection::vec(0_u8..4, 3..10),
@@ -301,7 +301,7 @@ proptest::proptest! {
             if a == b {
                 if is_cut { world.silent.insert(a); } else { world.silent.remove(&a); }
             } else if is_cut { world.cut.insert((a, b)); } else { world.cut.remove(&(a, b)); }
-            // Verdicts are carried out when a step is over, and each for the version that it was given for.
+            // Verdicts are applied at the end of a step, and only to the layout version that they were given for.
             let mut pending: Vec<(u64, Verdict)> = Vec::new();
             for second in 0..seconds {
                 let version = world.layout.version;
@@ -312,7 +312,7 @@ proptest::proptest! {
                 }
                 if carries_out && second % 7 == 0 {
                     for (version, verdict) in core::mem::take(&mut pending) {
-                        // One version may carry several: all verdicts of one tick, or of several, for it.
+                        // One new version may apply several verdicts, from one tick or from several.
                         let is_current = version == world.layout.version;
                         if is_current { carry_out_within(&mut world, verdict); }
                     }
@@ -328,7 +328,7 @@ proptest::proptest! {
     }
 }
 
-/// Carries a verdict out without ending the version yet.
+/// Applies a verdict without raising the layout's version.
 fn carry_out_within(world: &mut World, verdict: Verdict) {
     let version = world.layout.version;
     world.carry_out(verdict);
@@ -393,7 +393,7 @@ fn a_node_that_has_just_joined_was_not_missed_before() {
     let mut world = World::new("a:x b:y c:z d:x");
     let joins = world.layout.nodes[3].clone();
     let whole = world.layout.clone();
-    // Nobody hears it before it is there.
+    // No node hears from the last node before it joins.
     world.layout.nodes.pop();
     world.layout.disks.pop();
     for _ in 0..60 {

@@ -15,6 +15,7 @@ pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     if !layout.pools.is_empty() && (layout.level < level::ERASURE_CODES || end == 0) {
         return Err("pools need feature level 3 and at least one standard partition".into());
     }
+
     let mut classes = layout.class_starts().peekable();
     for (at, pool) in layout.pools.iter().enumerate() {
         while let Some((_, class)) = classes.next_if(|(first, _)| *first == end) {
@@ -54,6 +55,7 @@ pub(crate) fn check_successor(base: &Layout, next: &Layout) -> Result<(), Layout
         if !may_follow(was.state, pool.state) {
             return Err("a pool must be retired, then closed, and then dropped".into());
         }
+
         let coding = next.coding(pool);
         for (before, row) in pool
             .partition_ids()
@@ -65,6 +67,7 @@ pub(crate) fn check_successor(base: &Layout, next: &Layout) -> Result<(), Layout
             {
                 return Err("the members of a coded partition must keep their slots".into());
             }
+
             let starts_move = new.iter().any(|member| member.joined.0 == next.version);
             if starts_move && !coding.allows_move(next, old, new) {
                 return Err(format!(

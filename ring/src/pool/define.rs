@@ -12,13 +12,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A pool has at least as many partitions as the cluster, up to this number, so that it can grow.
+/// A pool gets as many partitions as the cluster has standard ones, up to this number, so that it can spread over future disks.
 const PARTITIONS_FOR_GROWTH: u32 = 1_024;
-/// It has more if a disk would otherwise be a member of fewer than this, on average.
+/// A pool gets enough partitions for each disk to hold about this many, or more.
 const PARTITIONS_PER_DISK: usize = 64;
 /// A pool is outgrown when a new one would have this many times its partitions.
 const OUTGROWN_FACTOR: u32 = 6;
-/// The most members of all pools together. This bounds the size of the layout.
+/// The maximum number of members, summed over the partitions of all pools. This bounds the size of the layout.
 const MEMBERS_MAX: usize = 1 << 19;
 
 impl Layout {
@@ -40,8 +40,8 @@ impl Layout {
     }
 }
 
-/// Gives a class a code, or none, for the version after `layout`'s. An open pool of the class with that code is used again,
-/// unless the cluster has outgrown it.
+/// Sets or removes a class's erasure code, as part of building the next version of `layout`. Reuses a pool of the class with that
+/// code, unless the pool is closed or has too few partitions for today's disks.
 pub(crate) fn set_code(
     layout: &mut Layout,
     class: Option<ClassName>,
@@ -55,6 +55,7 @@ pub(crate) fn set_code(
         }
         return Err("zones apply only together with a code".into());
     };
+
     level::require("an erasure code", level::ERASURE_CODES, Some(layout.level))?;
     let zones = class::known_zones(layout, zones)?;
     let is_same =
@@ -68,6 +69,7 @@ pub(crate) fn set_code(
         (pool.zones, pool.state) = (zones, PoolState::Current);
         return Ok(());
     }
+
     let since = Epoch(layout.version.saturating_add(1));
     create(layout, class, code, zones, since)
 }
@@ -92,6 +94,7 @@ fn create(
     if number >= POOLS_MAX {
         return Err(format!("a cluster can create {POOLS_MAX} pools in its life, and this one has: keep the present code, or use replicas").into());
     }
+
     let pool = Pool {
         id: PoolId(number),
         class,
@@ -102,6 +105,7 @@ fn create(
         since,
         state: PoolState::Current,
     };
+
     let members = layout
         .live_pools()
         .chain([&pool])
@@ -109,6 +113,7 @@ fn create(
     if members.sum::<usize>() > MEMBERS_MAX {
         return Err("the layout has no room for another pool: first convert the objects that have an earlier code".into());
     }
+
     let rows = || assign::first_rows(&layout.coded_section(&pool), pool.partitions, since);
     let rows = layout.has_room_for(&pool).then(rows).flatten();
     let rows = rows.ok_or_else(|| fit::no_room(layout, &pool))?;

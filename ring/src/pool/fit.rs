@@ -9,11 +9,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// Codes with more parity than this are not suggested, unless the refused one has as much.
+/// An error suggests codes with up to this many parity fragments, or as many as the refused code if that has more.
 const SUGGESTED_PARITY_MAX: usize = 4;
 
 impl Layout {
-    /// Whether every fragment of a pool's chunks can have a disk, so far apart that they survive as much as replicas would.
+    /// Whether there are enough disks, nodes and zones for a pool's chunks to survive as many failures as replicas would.
     #[must_use]
     pub fn has_room_for(&self, pool: &Pool) -> bool {
         room(self, pool, self.coding(pool).required) >= pool.code.width()
@@ -28,8 +28,10 @@ fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
     fragment_room(&layout.restricted(0, 0, &pool.zones), pool.code, required)
 }
 
-/// Refuses a change that leaves a pool without room, unless it had no more before. A pool that gets no new chunks need not follow
-/// when replicas come to survive more than they did.
+/// Refuses a change that leaves too few disks, nodes or zones for a pool's fragments, unless the shortage is no worse than
+/// before.
+///
+/// A pool that gets no new chunks only has to keep its present fault tolerance, even if the change lets replicas survive more.
 pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     for pool in after.live_pools() {
         let is_current = pool.state == PoolState::Current;
@@ -46,6 +48,7 @@ pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutEr
             required = present.fold(required, Tolerance::min);
             required_before = required;
         }
+
         let needed = was.map_or(usize::MAX, |was| room(before, was, required_before));
         if room(after, pool, required) < needed.min(pool.code.width()) {
             return Err(no_room(after, pool));
@@ -54,7 +57,7 @@ pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutEr
     Ok(())
 }
 
-/// Says why a pool does not fit, and what would.
+/// Returns an error that says why a pool does not fit the disks, and which codes would.
 pub(super) fn no_room(layout: &Layout, pool: &Pool) -> LayoutError {
     let tables = layout.restricted(0, 0, &pool.zones);
     let required = Tolerance::of_replicas(&tables);
@@ -66,6 +69,7 @@ pub(super) fn no_room(layout: &Layout, pool: &Pool) -> LayoutError {
         )
         .into();
     }
+
     let parities = 1..=SUGGESTED_PARITY_MAX.max(pool.code.m());
     let fitting: Vec<String> = parities
         .filter_map(|m| codes_that_fit(&tables, m, required))
@@ -85,6 +89,7 @@ fn reason(tables: &Layout, code: Code, required: Tolerance) -> String {
         return "needs --replicas 3 or 5, or one lost disk would take the objects' names with it"
             .into();
     }
+
     let (failures, domain) = if code.m() < required.disks {
         (required.disks, "disk")
     } else if fragment_room(
@@ -100,6 +105,7 @@ fn reason(tables: &Layout, code: Code, required: Tolerance) -> String {
     } else {
         (required.zones, "zone")
     };
+
     let plural = if failures == 1 { "" } else { "s" };
     format!(
         "would not survive the loss of {failures} {domain}{plural}, as {replicas} replicas do: that would take more than {} of a \

@@ -1,7 +1,8 @@
 //! Removes a retired pool once it is empty, so that it no longer needs disks.
 //!
-//! This takes two versions, because a slow writer can store a chunk after a member has reported that it has none. The first
-//! closes the pool and raises the epochs of its rows, which fences such writers. Reports in those epochs are final.
+//! This takes two layout versions, because a slow writer can store a chunk after a member has reported that it has none. The
+//! first version closes the pool and raises its partitions' epochs, so members refuse such writers. If the members still report
+//! no chunks in the new epochs, the second version drops the pool.
 
 use super::{Pool, PoolState};
 use crate::id::{Epoch, PartitionId};
@@ -10,8 +11,10 @@ use crate::quorum::Replica;
 use crate::slots::Slot;
 use alloc::vec::Vec;
 
-/// The successor of `layout` in which an empty retired pool is closed, or an empty closed one is dropped; `None` if there is no
-/// such pool. `is_empty` tells whether a member holds nothing of a partition in its row's present epoch, if it has answered.
+/// Returns the next layout, in which one empty pool goes from retired to closed, or from closed to dropped. Returns `None` if
+/// there is no such pool.
+///
+/// `is_empty` says whether a member reported a partition empty in the current epoch, and is `None` if it has not answered.
 #[must_use]
 pub fn remove_empty(
     layout: &Layout,
@@ -24,6 +27,7 @@ pub fn remove_empty(
                 .all(|at| holds_nothing(layout, at, |slot| is_empty(at, slot.replica)))
     };
     let pool = layout.live_pools().find(is_removable)?;
+
     let drops = pool.state == PoolState::Closed;
     let mut next = layout.clone();
     next.version = layout.version.saturating_add(1);
@@ -41,8 +45,8 @@ pub fn remove_empty(
     Some(next)
 }
 
-/// Every member that takes part must have answered. A node that is out may return with its data, so it is passed over only if
-/// every stored chunk would have a piece on another member.
+/// Whether a partition is certainly empty. Every member in service must have said so. A node that is out may return with its
+/// data, so its answer is needed too, unless any stored chunk would also have a piece on a member that answered.
 fn holds_nothing(
     layout: &Layout,
     partition: PartitionId,

@@ -273,7 +273,7 @@ fn a_change_that_the_code_would_not_fit_is_refused() {
         &Change::SetReplicas(1),
         "--replicas 3",
     );
-    // With a third node, rows survive the loss of one. New bodies must too, but earlier ones may stay as they are.
+    // With a third node, replicas survive the loss of a node. New coded bodies must too, but existing ones may stay as they are.
     let mut layout = coded(&[6, 1], "4+2");
     add_disk(&mut layout, 301);
     let mut changes = vec![Change::SetWeight {

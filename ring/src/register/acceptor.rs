@@ -1,15 +1,15 @@
 //! The acceptor: what one replica promises, accepts and refuses for one register.
 //!
-//! These are pure decisions. The caller passes in what it stores for the register ([`Slot`]) and for the partition replica
-//! ([`Guard`]), then carries out what is allowed, in this order: raise the promise in memory, append the record, fsync, and only
-//! then acknowledge. Every refusal carries everything that the proposer must move past.
+//! These functions change no state. The caller passes in what it stores for the register ([`Slot`]) and for the partition
+//! ([`Guard`]). If the request is allowed, the caller raises the promise in memory, appends the record, fsyncs, and only then
+//! acknowledges. A refusal carries all the limits that the proposer's next attempt must satisfy.
 
 use crate::ballot::Ballot;
 use crate::hlc::Timestamp;
 use crate::id::{Epoch, Generation};
 use serde::{Deserialize, Serialize};
 
-/// What a replica holds for one register.
+/// The ballots that a replica holds for one register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Slot {
     /// The highest ballot promised; in memory only, at least `accepted`.
@@ -20,16 +20,16 @@ pub struct Slot {
     pub durable: Ballot,
 }
 
-/// What a replica holds for the register's partition and bucket, and what time it is.
+/// The limits that a replica applies to all registers of a partition and bucket, and the current time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Guard {
-    /// The epoch of the partition's row that this replica durably holds.
+    /// The partition's epoch (the version of its membership), as this replica has durably stored it.
     pub epoch: Epoch,
     /// The generation of the bucket that this replica durably holds.
     pub generation: Generation,
     /// Ballots at or below this are refused. Never decreases.
     pub floor: Ballot,
-    /// New values from operations born before this are refused. Never decreases.
+    /// The birth bound: a new value is refused if its operation began before this time. Never decreases.
     pub bound: Timestamp,
     /// Upper limit of the promises made before the last restart. Everything at or below it is refused.
     pub horizon: Timestamp,
@@ -48,20 +48,20 @@ pub struct Claim {
     pub generation: Generation,
     /// The attempt's ballot.
     pub ballot: Ballot,
-    /// For a proposal of a new value: the birth time of its operation. `None` for identity rounds and repair.
+    /// When the operation began, if it proposes a new value. `None` if it only rewrites or repairs an existing value.
     pub born: Option<Timestamp>,
 }
 
-/// A refusal: the reason, and everything that the proposer must move past.
+/// Why a replica refused a request, with all the limits that the proposer's next attempt must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusal {
     /// The rule that refused.
     pub reason: Reason,
-    /// A ballot above this one clears both the promise and the horizon.
+    /// The ballot that the next attempt must exceed. It covers all of the replica's promises, including those before a restart.
     pub past: Ballot,
-    /// The replica's floor.
+    /// The replica's floor: it refuses all ballots at or below this one.
     pub floor: Ballot,
-    /// The replica's birth bound.
+    /// The replica's birth bound: it refuses new values from operations that began before this time.
     pub bound: Timestamp,
     /// The replica's epoch of the partition.
     pub epoch: Epoch,
@@ -78,9 +78,9 @@ pub enum Reason {
     Promised,
     /// The ballot may be covered by a promise made before a restart.
     Horizon,
-    /// At or below the floor.
+    /// The ballot is at or below the partition's floor, up to which the replica refuses all ballots.
     Floor,
-    /// The operation was born before the bound.
+    /// The operation is too old: it began before the replica's birth bound.
     Bound,
     /// The epoch differs from the replica's.
     Epoch,
@@ -142,8 +142,7 @@ pub fn admit(
 fn admit_ballot(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal> {
     admit(slot, guard, claim.epoch, claim.generation)?;
     let latest = Timestamp::from_ms(guard.now_ms).plus_ms(guard.max_skew_ms);
-    // A ballot that a replica asked for was not issued by a clock. It results from an earlier clock error, which cannot be
-    // undone.
+    // Ballots from `Ballot::asked_past` are exempt. They have to be far ahead, to exceed a ballot that a fast clock left behind.
     if claim.ballot.time > latest && !claim.ballot.is_asked() {
         return Err(refusal(slot, guard, Reason::ClockAhead));
     }
@@ -171,8 +170,10 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Checks that a value which depends on a lock's expiry may be accepted yet. Only this replica's clock counts, and no Accept is
-/// exempt: a value that reached a minority too early would become chosen in the next identity round.
+/// Refuses an Accept until this replica's own clock reaches `not_before_ms`, the expiry of an object lock that the value ends.
+///
+/// This applies to every Accept, even one that rewrites an existing value. Otherwise a value that a minority accepted too early
+/// would become chosen when the next proposer rewrites it.
 ///
 /// # Errors
 /// The refusal to send back.

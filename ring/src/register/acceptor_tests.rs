@@ -50,7 +50,7 @@ fn a_prepare_passes_above_all_that_was_promised_or_accepted() {
     assert_eq!(check(1_200), Some(Reason::Promised));
     assert_eq!(check(1_150), Some(Reason::Promised));
     assert_eq!(check(1_000), Some(Reason::Promised));
-    // A promise that is somehow below the accepted ballot does not open the door.
+    // Even if `promised` is somehow below `accepted`, a ballot must exceed `accepted`.
     let odd = Slot {
         promised: Ballot::ZERO,
         ..slot
@@ -198,7 +198,7 @@ fn an_operation_born_before_the_bound_writes_nothing_new() {
         Some(Reason::Bound)
     );
     assert_eq!(prepare(&slot, &guard, &born(200)), Ok(()));
-    // Identity rounds and repair name no birth.
+    // Requests that only rewrite or repair a value carry no birth time, so the bound does not apply.
     assert_eq!(prepare(&slot, &guard, &claim(1_300)), Ok(()));
 }
 
@@ -239,7 +239,8 @@ fn a_refusal_carries_all_that_must_be_moved_past() {
 }
 
 proptest::proptest! {
-    /// What a refusal says is enough: a ballot above `past` and `floor`, within the clock rule, is promised.
+    /// A refusal tells the proposer enough: a ballot above `past` and `floor` is promised, unless it is too far ahead of the
+    /// clock.
     #[test]
     fn whoever_moves_past_a_refusal_is_promised(
         promised in 0_u64..3_000, accepted in 0_u64..3_000, floor in 0_u64..3_000,

@@ -1,5 +1,5 @@
-//! The birth bound: how an operation is prevented from ever taking effect, so that its chunks can be deleted
-//! (docs/internals/design/garbage.md).
+//! The birth bound: a time such that replicas refuse operations that began before it. It keeps an unfinished write from ever
+//! taking effect, so that its chunks can be deleted (docs/internals/design/garbage.md).
 //!
 //! An identity write on the key carries a bound in its Prepare. An acceptor durably adopts the bound before it promises, and from
 //! then on refuses every Prepare for a new value whose operation was born before the bound. Once the write is chosen, an
@@ -24,14 +24,14 @@ pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
     bound.0 <= Timestamp::from_ms(now_ms.saturating_sub(age_ms)).0
 }
 
-/// The bound to ask for, early enough that acceptors whose clocks lag by `skew_ms` still adopt it.
+/// Returns the birth bound to send to the acceptors. It is early enough that those whose clocks lag by `skew_ms` still adopt it.
 #[must_use]
 pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
     Timestamp::from_ms(now_ms.saturating_sub(age_ms).saturating_sub(skew_ms))
 }
 
-/// Whether an operation can no longer be chosen, given that an identity write with this bound was chosen. `is_named` says whether
-/// that write's value names the operation.
+/// Whether an operation that began at `born` can never take effect. The caller must first have rewritten the key's value with
+/// `bound` in the Prepare, and seen it chosen. `is_named` says whether that value refers to the operation.
 #[must_use]
 pub const fn is_dead(born: Timestamp, bound: Timestamp, is_named: bool) -> bool {
     born.0 < bound.0 && !is_named

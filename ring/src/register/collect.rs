@@ -20,24 +20,25 @@ use serde::{Deserialize, Serialize};
 /// What a member durably holds, compared with the tombstone that it was asked about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Holding {
-    /// Exactly that ballot, and no write to the row is on its way to disk.
+    /// The member holds exactly the tombstone's ballot, and no write to the row is on its way to disk.
     Same,
-    /// Something newer, or a write is queued.
+    /// The member holds a newer ballot, or has a write to the row queued.
     Newer,
-    /// Something older, or nothing: the member missed the delete.
+    /// The member holds an older ballot or no row, so it missed the delete.
     Older,
 }
 
 /// The conclusion from the members' answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<K> {
-    /// Nothing can be dropped: not every member has answered, or the partition is moving.
+    /// Nothing can be dropped: a member has not answered, the partition is moving, or every row was written again.
     No,
-    /// A member missed some of the deletes. Replay them to it first: below a floor, a replay costs an identity round.
+    /// A member missed some of the deletes, so send them to it first. Once the floor is raised, the member would refuse their
+    /// ballots, and each repair would need a full Prepare and Accept.
     Behind,
     /// Raise this floor on all members, then drop these rows.
     Collect {
-        /// The highest of the ballots.
+        /// The highest ballot in `rows`.
         floor: Ballot,
         /// Rows and their ballots.
         rows: Vec<(K, Ballot)>,
@@ -59,6 +60,7 @@ pub fn judge<K: Clone>(
     if !is_on_all(rule, &answered) {
         return Verdict::No;
     }
+
     let members = |at: usize| {
         answers
             .iter()
@@ -68,6 +70,7 @@ pub fn judge<K: Clone>(
     if (0..rows.len()).any(|at| members(at).any(|holding| holding == Holding::Older)) {
         return Verdict::Behind;
     }
+
     let settled: Vec<(K, Ballot)> = rows
         .iter()
         .enumerate()

@@ -5,12 +5,12 @@
 
 use crate::hlc::Timestamp;
 
-/// One disk's horizon.
+/// One disk's promise horizon: a time, recorded on the disk in advance, beyond which it has promised no ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Horizon {
-    /// The T found at start: everything at or below is refused.
+    /// The horizon that was on disk at startup. Ballots at or below it are refused.
     restart: Timestamp,
-    /// The T on disk now: nothing above is granted.
+    /// The horizon that is on disk now. No ballot above it may be promised.
     recorded: Timestamp,
 }
 
@@ -27,32 +27,33 @@ impl Horizon {
         }
     }
 
-    /// Everything at or below is refused: promises made before the restart may reach this far.
+    /// Returns the time up to which all ballots are refused, because promises made before the restart may reach that far.
     #[must_use]
     pub fn refused_up_to(&self) -> Timestamp {
         self.restart
     }
 
-    /// Nothing above it has been granted: the T on disk.
+    /// Returns the horizon that is on disk. No ballot above it has been promised.
     #[must_use]
     pub fn recorded(&self) -> Timestamp {
         self.recorded
     }
 
-    /// Whether a promise at `time` needs no further record.
+    /// Whether a ballot with this time can be promised without first writing a later horizon to disk.
     #[must_use]
     pub fn covers(&self, time: Timestamp) -> bool {
         time <= self.recorded
     }
 
-    /// The T to record so that promises can continue after one at `wanted`; never lower than the one on disk. No clock is
-    /// involved: a disk whose own clock is wrong promises what it is asked, and no further.
+    /// Returns the horizon to record so that a ballot at `wanted`, and those shortly after it, can be promised. It is never lower
+    /// than the one on disk. It does not depend on the local clock, so a wrong clock cannot push it into the future.
     #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
 
-    /// Whether less than half of the lead remains after a promise at `time`, so that a busy disk should renew early.
+    /// Whether `time` is within half of [`Horizon::AHEAD_MS`] of the recorded horizon, so that a busy disk should record a later
+    /// one now.
     #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)
@@ -63,7 +64,8 @@ impl Horizon {
         self.recorded = self.recorded.max(recorded);
     }
 
-    /// How long until new ballots pass the horizon found at start, in milliseconds (0: they do).
+    /// Returns the milliseconds until a ballot can exceed the horizon found at startup without being more than `max_skew_ms`
+    /// ahead of the clock. Returns 0 if it already can.
     #[must_use]
     pub fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
         self.restart
@@ -97,7 +99,7 @@ mod tests {
     fn what_was_recorded_before_a_restart_is_refused_and_not_granted_again() {
         let horizon = Horizon::after_start(at(11_000));
         assert_eq!(horizon.refused_up_to(), at(11_000));
-        // Whatever passes the refusal needs a record of its own first.
+        // Any ballot that is high enough not to be refused needs a new horizon on disk first.
         assert!(!horizon.covers(at(11_000).next()));
     }
 

@@ -10,38 +10,38 @@ use serde::{Deserialize, Serialize};
 /// How strict a retention is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Mode {
-    /// Users with the right permission may end it early.
+    /// Users with the right permission may end the retention early.
     Governance,
-    /// Nobody may end it early.
+    /// Nobody may end the retention early.
     Compliance,
 }
 
 /// How long a version must be kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Retention {
-    /// How strict it is.
+    /// How strict the retention is.
     pub mode: Mode,
-    /// Its end, in milliseconds since 1970.
+    /// The retention's end, in milliseconds since 1970.
     pub until_ms: u64,
 }
 
 /// What keeps a version from being removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lock {
-    /// Protects it until a fixed time.
+    /// Protects the version until a fixed time.
     pub retention: Option<Retention>,
-    /// Protects it until lifted; `None` if it was never set.
+    /// Protects the version until lifted; `None` if it was never set.
     pub legal_hold: Option<bool>,
 }
 
 /// Why a change is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Held {
-    /// By a legal hold.
+    /// The version is under a legal hold.
     Hold,
-    /// By a retention.
+    /// The version's retention has not expired.
     Retention(Mode),
-    /// By the snapshot with this generation.
+    /// The snapshot with this generation holds the version.
     Snapshot(Generation),
 }
 
@@ -58,7 +58,7 @@ impl Lock {
     /// Checks that the version may be removed. Returns the time that each acceptor must wait for, or 0 for none.
     ///
     /// # Errors
-    /// What protects it.
+    /// The legal hold or retention that protects the version.
     pub fn removal(&self, now_ms: u64) -> Result<u64, Held> {
         if self.legal_hold == Some(true) {
             return Err(Held::Hold);
@@ -70,7 +70,7 @@ impl Lock {
     /// Returns a time as [`Lock::removal`] does.
     ///
     /// # Errors
-    /// What protects it.
+    /// The current retention, if it forbids the change.
     pub fn change(
         &self,
         next: Option<Retention>,
@@ -121,7 +121,7 @@ mod tests {
         for mode in [Mode::Governance, Mode::Compliance] {
             let mut lock = locked(mode);
             assert_eq!(lock.removal(END - 1), Err(Held::Retention(mode)));
-            // Whoever accepts the removal has to wait for the same moment.
+            // Each acceptor of the removal must wait for the end of the retention too.
             assert_eq!(lock.removal(END), Ok(END));
             lock.legal_hold = Some(true);
             assert_eq!(lock.removal(u64::MAX), Err(Held::Hold));
@@ -147,7 +147,7 @@ mod tests {
             let lock = locked(held);
             assert_eq!(lock.change(next, END - 1, true).is_ok(), with_right);
             assert_eq!(lock.change(next, END - 1, false).is_ok(), without);
-            // Afterwards everything may be, and what would not have been before waits for the end.
+            // After the expiry, every change is allowed. If it was forbidden before, acceptors must wait for the expiry too.
             let waits = if without { 0 } else { END };
             assert_eq!(lock.change(next, END, false), Ok(waits));
         }

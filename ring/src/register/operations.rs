@@ -12,7 +12,7 @@ pub struct OperationRecord {
     pub id: [u8; 16],
     /// Digest of the SDK's invocation id and the request's parameters; `None` if the client sent no such id.
     pub invocation: Option<[u8; 16]>,
-    /// The ballot of the proposal that applied it.
+    /// The ballot of the proposal that applied the operation.
     pub ballot: Ballot,
     /// The answer given to the client, kept for retries. Opaque to this module.
     pub answer: Vec<u8>,
@@ -29,8 +29,8 @@ impl RecentOperations {
     /// How many operations a value remembers.
     pub const KEPT: usize = 8;
 
-    /// The history of a value created in an empty register. Nothing is known at or below `floor`
-    /// ([`super::proposer::View::floor`]).
+    /// Returns the history for a value that is created in an empty register. Operations at or below `floor`
+    /// ([`super::proposer::View::floor`]) count as forgotten, because their row may have been dropped.
     #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {
@@ -54,7 +54,8 @@ impl RecentOperations {
         self.recent.iter().find(|record| record.id == id)
     }
 
-    /// The record of an SDK's earlier attempt at the same invocation. It can prove presence, never absence.
+    /// Finds an SDK's earlier attempt at the same request. A match proves that the request was applied, but `None` does not prove
+    /// that it was not.
     #[must_use]
     pub fn find_invocation(&self, invocation: [u8; 16]) -> Option<&OperationRecord> {
         self.recent
@@ -63,8 +64,8 @@ impl RecentOperations {
             .find(|record| record.invocation == Some(invocation))
     }
 
-    /// The ballot of the newest trimmed operation. If an operation's first Accept is above it, the operation's absence proves
-    /// that it was not applied.
+    /// Returns the ballot of the newest operation that this list has forgotten. An operation that is missing from the list was
+    /// certainly not applied if its first Accept had a higher ballot.
     #[must_use]
     pub fn since(&self) -> Ballot {
         self.since
@@ -115,7 +116,7 @@ mod tests {
         for number in 1..=9 {
             operations.push(record(number));
         }
-        // Trimming never lowers it.
+        // Trimming never lowers `since`.
         assert_eq!(operations.since(), ballot(50));
     }
 

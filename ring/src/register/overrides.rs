@@ -1,8 +1,9 @@
 //! Changes to older versions that the key's register has chosen, but that their rows may not show yet
 //! (docs/internals/design/versions.md).
 //!
-//! A row cannot decide a change: two proposers write it without seeing each other. So the change is an entry in the key's value,
-//! which overrides the row. A later proposal that has seen the entry chosen copies it to the row, and only then drops it.
+//! Each older version is stored in its own row, but two proposers could write that row without seeing each other. So a change is
+//! first recorded in the key's value, as an entry that overrides the row. A later proposal that has seen the entry chosen copies
+//! it to the row, and only then drops the entry.
 
 use super::versions::Versions;
 use crate::ballot::Ballot;
@@ -39,7 +40,8 @@ impl<T> Overrides<T> {
         self.0.push((id, Override::Amended(object)));
     }
 
-    /// Drops the entry of a version. Its row must be up to date before the value is proposed.
+    /// Drops the override of a version. The caller must update the version's own row before it proposes the value without the
+    /// override.
     pub fn forget(&mut self, id: Ballot) {
         self.0.retain(|(other, _)| *other != id);
     }
@@ -50,7 +52,7 @@ impl<T> Overrides<T> {
             .retain(|(id, entry)| matches!(entry, Override::Removed) || keeps_row(*id));
     }
 
-    /// Whether the row of a version counts: it is older than the newest, and was not removed.
+    /// Whether readers should use the stored row of version `id`: the version is older than the newest, and was not removed.
     #[must_use]
     pub fn counts_row(&self, versions: &Versions, id: Ballot) -> bool {
         versions.counts_row(id) && self.removed().all(|removed| removed != id)
@@ -78,7 +80,7 @@ impl<T> Overrides<T> {
             .filter_map(|(id, entry)| matches!(entry, Override::Removed).then_some(*id))
     }
 
-    /// The same entries, with another description of each object.
+    /// Returns a copy in which `describe` has converted each amended object.
     #[must_use]
     pub fn map<U>(&self, describe: impl Fn(&T) -> U) -> Overrides<U> {
         let entries = self.0.iter().map(|(id, entry)| match entry {

@@ -1,8 +1,11 @@
 //! The proposer: the rounds of one operation on one register, over all its attempts (docs/internals/design/register.md).
 //!
 //! A driver sends what [`Step`] says and feeds the replies back. The values stay with the driver. This state machine knows only
-//! ballots and counts, and it alone decides what the client may be *told*: a Prepare alone yields nothing definite, and once an
-//! Accept has been sent, a "no" is returned only after it has been written above all of the operation's own attempts.
+//! ballots and counts, and it alone decides what the client may be told.
+//!
+//! A definite answer must rest on a chosen value, not just on one that a Prepare reported. Once the operation has sent an Accept
+//! of its own value, it may answer "no" only after rewriting the current value at a higher ballot, so that its earlier Accept can
+//! never take effect.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
@@ -12,11 +15,11 @@ use alloc::vec::Vec;
 /// A promise, and what the promising replica durably holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Promise<S> {
-    /// The ballot that it has durably accepted; zero for the empty register.
+    /// The ballot that the replica has durably accepted; zero for the empty register.
     pub accepted: Ballot,
     /// The value's state at that ballot; `None` for the empty register.
     pub state: Option<S>,
-    /// The replica's floor.
+    /// The replica's floor: it refuses all ballots at or below this one.
     pub floor: Ballot,
 }
 
@@ -82,19 +85,20 @@ pub enum Outcome {
     Unknown,
 }
 
-/// What a majority's promises reported.
+/// The register's current value, according to the promises of a majority.
 #[derive(Debug)]
 pub struct View<'a, S> {
     /// The highest accepted ballot; zero for the empty register.
     pub accepted: Ballot,
-    /// Its state; `None` for the empty register.
+    /// The value's state at that ballot, or `None` for the empty register.
     pub state: Option<&'a S>,
-    /// A replica that holds it, body included.
+    /// A replica that holds the value, body included.
     pub holder: Option<Replica>,
     /// Whether a majority durably holds exactly that ballot, so that it is known to be chosen.
     pub is_settled: bool,
-    /// No tombstone above this ballot has been dropped. It is the lowest floor among the promises, because a drop raises the
-    /// floors of all members. A higher one may only come from a move (docs/internals/design/moves.md).
+    /// No tombstone above this ballot has been dropped. This is the lowest floor among the promises, because all members raise
+    /// their floors before a drop. A single member's higher floor may just be the result of a move
+    /// (docs/internals/design/moves.md).
     pub floor: Ballot,
 }
 
@@ -107,7 +111,7 @@ enum Phase {
     Done,
 }
 
-/// One operation's rounds.
+/// The state of one operation on one register, across all its attempts.
 #[derive(Debug)]
 pub struct Proposer<S> {
     rule: QuorumRule,
@@ -152,7 +156,8 @@ impl<S> Proposer<S> {
         self.passed_over = None;
     }
 
-    /// Begins an attempt in a newer epoch. An Accept is never restamped: the round starts over.
+    /// Like [`Proposer::start`], with the partition's current members. After their epoch changes, the attempt must start over
+    /// with a Prepare: an old Accept is never just resent with the new epoch.
     pub fn start_in(&mut self, rule: QuorumRule, ballot: Ballot) {
         self.rule = rule;
         self.start(ballot);
@@ -170,21 +175,22 @@ impl<S> Proposer<S> {
         self.rule.members()
     }
 
-    /// The ballot of the first Accept of the operation's own value that was sent.
+    /// Returns the ballot at which the operation first sent an Accept of its own value, if it has.
     #[must_use]
     pub fn first_accept(&self) -> Option<Ballot> {
         self.first_accept
     }
 
-    /// A member's answer to the Prepare.
+    /// Handles a member's answer to the Prepare.
     pub fn on_promise(&mut self, from: Replica, reply: Result<Promise<S>, Refusal>) -> Step {
         if self.phase != Phase::Preparing || self.tally.has_heard(from) {
             return Step::Wait;
         }
+
         match reply {
             Ok(promise) if promise.accepted >= self.ballot => {
-                // Since promising, the replica has accepted past this attempt (while waiting for an fsync, say). A value built on
-                // that can no longer be chosen at this lower ballot, so start over above it.
+                // The replica accepted a higher ballot between promising and replying, for example while it waited for an fsync.
+                // Our lower ballot cannot build on that value, so count the reply as a refusal.
                 self.note_past(from, promise.accepted.max(promise.floor));
                 let verdict = self.tally.record(from, false);
                 self.after(verdict)
@@ -209,7 +215,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// A member could not be reached, or its answer is no longer available.
+    /// Handles a member that could not be reached, or whose answer is no longer available.
     pub fn on_unreachable(&mut self, from: Replica) -> Step {
         if !matches!(self.phase, Phase::Preparing | Phase::Accepting(..)) {
             return Step::Wait;
@@ -224,6 +230,7 @@ impl<S> Proposer<S> {
         if self.phase != Phase::Deciding {
             return None;
         }
+
         let counted = self.counted();
         let (holder, highest) = counted.max_by_key(|(_, promise)| promise.accepted)?;
         let at = |replica: Replica| {
@@ -231,7 +238,7 @@ impl<S> Proposer<S> {
                 .iter()
                 .any(|(from, promise)| *from == replica && promise.accepted == highest.accepted)
         };
-        // Not a promise that was passed over: its replica may have promised before it raised its floor.
+        // Ignore the floors of promises that `pass_over` skipped. Such a replica may have promised before it raised its floor.
         let floor = self.counted().map(|(_, promise)| promise.floor).min()?;
         Some(View {
             accepted: highest.accepted,
@@ -267,21 +274,23 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Call this if the body of the view's value is unavailable, which blocks an identity write. If the promises prove that no
-    /// majority has accepted that value, none ever will, because they were given at a higher ballot: the value is then skipped,
-    /// and [`Proposer::decide`] must be called again for the one below. `full` is the size of a full row.
+    /// Tries to skip the view's value, and returns whether it did. Call this if the value cannot be rewritten because its body is
+    /// unavailable. `full` is the number of replicas that the partition should have.
     ///
-    /// No chosen value is higher than the new view: a ballot in between can have been accepted only by replicas that now hold it
-    /// or a higher one.
+    /// The value is skipped only if the promises prove that no majority has accepted it. No majority ever will, because those
+    /// replicas have now promised a higher ballot. The view then shows the next lower value: call [`Proposer::decide`] again.
+    ///
+    /// This hides no chosen value. A replica that accepted a ballot between the two views would still report it, or a higher one.
     pub fn pass_over(&mut self, full: usize) -> bool {
         let highest = self.counted().map(|(_, promise)| promise.accepted).max();
         let Some(highest) = highest.filter(|highest| !highest.is_zero()) else {
             return false;
         };
+
         let is_without = |replica: Replica| {
             let mut promises = self.promises.iter();
             promises.any(|(from, promise)| {
-                // A row below the floor may have existed and been dropped.
+                // A replica whose floor is at or above the value may have held the value and dropped it since.
                 *from == replica && promise.accepted.max(promise.floor) < highest
             })
         };
@@ -303,13 +312,15 @@ impl<S> Proposer<S> {
             return Step::Wait;
         };
         let (is_settled, accepted) = (view.is_settled, view.accepted);
+
         if let Some(first) = self.first_accept {
-            // Absence proves "not applied" only if nothing that could be ours was trimmed.
+            // The value's history may have forgotten our earlier Accept. If so, we cannot tell whether it was applied.
             if decision != Decision::AlreadyDone && since >= first {
                 return self.done(Outcome::Unknown);
             }
         }
-        // A skipped value is still stored, and a later round would find it again.
+
+        // After `pass_over`, always write. The skipped value is still stored, and a later round would find it again.
         let is_settled = is_settled && self.passed_over.is_none();
         let needs_no_write = is_settled && self.first_accept.is_none();
         match decision {
@@ -339,7 +350,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// A member's answer to the Accept.
+    /// Handles a member's answer to the Accept.
     pub fn on_accepted(&mut self, from: Replica, reply: Result<(), Refusal>) -> Step {
         let Phase::Accepting(_, outcome) = self.phase else {
             return Step::Wait;
@@ -363,7 +374,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The members that have not (yet) acknowledged the Accept, and so need hints.
+    /// Returns the members that have not acknowledged the Accept so far. They need hints, which deliver the write later.
     #[must_use]
     pub fn missing(&self) -> Vec<Replica> {
         self.rule
@@ -391,8 +402,11 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The lowest bound that satisfies a majority (of each half) among those that answered; `None` if too few have. A single
-    /// replica whose clock is far ahead, or that has just restarted, does not hold up the others.
+    /// Returns the lowest ballot that the next attempt must exceed to satisfy a majority (of both the old and the new members
+    /// during a move). Returns `None` if too few have answered.
+    ///
+    /// Only a majority counts, so that one replica that has just restarted, or whose clock is far ahead, does not hold up the
+    /// others.
     #[must_use]
     pub fn asked(&self) -> Option<Ballot> {
         let mut wanted: Vec<Ballot> = self.pasts.iter().map(|(_, past)| *past).collect();
@@ -408,15 +422,15 @@ impl<S> Proposer<S> {
         wanted.iter().copied().find(passes)
     }
 
-    /// The bound that a majority asks for or, if too few have answered, the highest that any of them asks for.
+    /// Returns the ballot that the next attempt must exceed: enough for a majority or, if too few answered, for all that did.
     fn past(&self) -> Ballot {
         let wanted = self.pasts.iter().map(|(_, past)| *past);
         let asked = self.asked().or_else(|| wanted.max());
         asked.unwrap_or(self.ballot).max(self.ballot)
     }
 
-    /// Abandons the attempt because a row that belongs to its new value was refused. The next ballot exceeds what a majority of
-    /// the replicas requires for both the key and the row.
+    /// Abandons the attempt because replicas refused an extra row that the new value depends on, such as an older version's row.
+    /// The next ballot exceeds what a majority requires for both the key and that row.
     pub fn refuse_row(&mut self, refusals: Vec<(Replica, Refusal)>) -> Step {
         for (from, refusal) in refusals {
             self.note(from, refusal);
@@ -452,9 +466,10 @@ impl<S> Proposer<S> {
         self.abandon()
     }
 
-    /// Whether the ballot was too low, and the answers still to come can tell what a majority asks for. If a member is
-    /// unreachable, the first refusal already dooms the attempt. But one refusal never justifies a ballot far ahead of the clock
-    /// (docs/internals/design/clocks.md), so every further attempt would fail in the same way.
+    /// Whether an attempt whose ballot was too low should wait for more answers, to learn which ballot a majority requires.
+    ///
+    /// With one member unreachable, the first refusal already fails the attempt. But a ballot goes far ahead of the clock only if
+    /// a majority requires it (docs/internals/design/clocks.md). Without waiting, every retry would fail in the same way.
     fn may_learn_more(&self) -> bool {
         let is_too_low = self.refusal.is_some_and(|why| {
             matches!(

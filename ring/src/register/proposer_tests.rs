@@ -43,14 +43,14 @@ fn promise(accepted: u64) -> Result<Promise<u64>, Refusal> {
     })
 }
 
-/// Replicas 1 to `count`, at ballot 1,000.
+/// Returns a proposer that has started an attempt at ballot 1,000, with replicas 1 to `count`.
 fn started(count: u128) -> Proposer<u64> {
     let mut proposer = Proposer::new(QuorumRule::stable((1..=count).map(replica).collect()));
     proposer.start(ballot(1_000));
     proposer
 }
 
-/// A round at `at` in which replicas 1 and 2 promise and hold these ballots; it waits for the decision.
+/// Starts an attempt at ballot `at`, in which replicas 1 and 2 promise and report the ballots `held`. The caller decides next.
 fn promised(proposer: &mut Proposer<u64>, at: u64, held: [u64; 2]) {
     proposer.start(ballot(at));
     assert_eq!(
@@ -72,7 +72,8 @@ fn refuse_all(proposer: &mut Proposer<u64>) {
     ));
 }
 
-/// Sends the Accept of the own value at 1,000 over what replicas hold, and loses it.
+/// Returns a proposer that has sent an Accept of its own value at ballot 1,000, without success. The replicas had reported
+/// `held`.
 fn with_own_accept(held: [u64; 2]) -> Proposer<u64> {
     let mut proposer = started(3);
     promised(&mut proposer, 1_000, held);
@@ -118,7 +119,7 @@ fn a_no_over_an_unsettled_value_is_written_first() {
     promised(&mut proposer, 1_000, [500, 700]);
     let step = proposer.decide(Decision::Refuse, Ballot::ZERO);
     assert_eq!(step, Step::SendAccept(Value::Same));
-    // It is no Accept of the operation's own value.
+    // Rewriting the existing value does not count as an Accept of the operation's own value.
     assert_eq!(proposer.first_accept(), None);
     assert_eq!(accepted(&mut proposer), Step::Done(Outcome::Refused));
 }
@@ -171,7 +172,7 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         let step = proposer.decide(decision, ballot(1_000));
         assert_eq!(step, Step::Done(Outcome::Unknown));
-        // A memory that reaches to just before the first Accept is proof.
+        // A history that reaches back to before the first Accept proves that the operation was not applied.
         let mut proposer = with_own_accept([0, 0]);
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         assert!(matches!(
@@ -179,7 +180,7 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
             Step::SendAccept(_)
         ));
     }
-    // Presence needs no memory.
+    // If the value includes the operation, it does not matter how far back the history reaches.
     let mut proposer = with_own_accept([0, 0]);
     promised(&mut proposer, 2_000, [1_900, 1_900]);
     let step = proposer.decide(Decision::AlreadyDone, ballot(1_500));
@@ -291,7 +292,7 @@ fn members_that_cannot_be_reached_end_an_attempt() {
             why: None
         }
     );
-    // Nothing more comes of this attempt.
+    // The failed attempt ignores further input.
     assert_eq!(proposer.on_promise(replica(3), promise(0)), Step::Wait);
     assert_eq!(proposer.decide(Decision::Write, Ballot::ZERO), Step::Wait);
 }
@@ -302,7 +303,7 @@ fn giving_up_is_definite_only_before_an_own_accept() {
     let mut proposer = started(3);
     assert_eq!(proposer.on_promise(replica(1), Err(no)), Step::Wait);
     assert_eq!(proposer.give_up(), Err(Some(no)));
-    // An identity round that left is not the operation's own.
+    // Sending an Accept of the existing value does not make the outcome unknown.
     let mut proposer = started(3);
     promised(&mut proposer, 1_000, [500, 700]);
     proposer.decide(Decision::Refuse, Ballot::ZERO);
@@ -331,7 +332,7 @@ fn in_joint_both_majorities_promise_hold_and_accept() {
     assert_eq!(proposer.on_promise(replica(1), promise(700)), Step::Wait);
     assert_eq!(proposer.on_promise(replica(3), promise(700)), Step::Wait);
     assert_eq!(proposer.on_promise(replica(4), promise(0)), Step::Decide);
-    // The old half agrees, the new one does not.
+    // The old members agree on the value, but the new ones do not.
     assert!(!proposer.view().unwrap().is_settled);
     assert_eq!(proposer.holders(), [replica(1), replica(3)]);
     proposer.decide(Decision::Write, Ballot::ZERO);
@@ -354,7 +355,7 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
         panic!("no majority promised");
     };
     assert_eq!(past, ballot(1_500));
-    // Where the others are not there, it is needed.
+    // If another replica is unreachable, the majority needs the one that is far ahead.
     let mut proposer = started(3);
     assert_eq!(proposer.on_promise(replica(1), ahead()), Step::Wait);
     assert_eq!(proposer.on_unreachable(replica(2)), Step::Wait);
@@ -364,8 +365,8 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
     assert_eq!(past, ballot(90_000));
 }
 
-/// Every history of three ballots at three replicas, each accepted by any of them, and every majority that promises: what
-/// is passed over was never chosen, and nothing that was chosen is above what is written instead.
+/// Tries every way in which three replicas can accept three ballots, and every majority that promises. A skipped value was never
+/// chosen, and no chosen value is newer than the one that is written instead.
 #[test]
 fn only_what_was_never_chosen_is_passed_over() {
     let mut passed = 0;
@@ -401,7 +402,8 @@ fn only_what_was_never_chosen_is_passed_over() {
                 let highest_chosen = (0..3).rev().find(|number| is_chosen(*number));
                 let chosen = highest_chosen.map_or(0, |number| 100 * (u64::from(number) + 1));
                 assert!(view.accepted >= ballot(chosen), "{history:o} {promising:b}");
-                // It is written, also where it is chosen already: else the one above would be met again.
+                // The value is rewritten even if it is already chosen. Otherwise a later round would find the skipped value
+                // again.
                 let step = proposer.decide(Decision::Settle, Ballot::ZERO);
                 assert_eq!(step, Step::SendAccept(Value::Same));
             }
@@ -413,7 +415,7 @@ fn only_what_was_never_chosen_is_passed_over() {
 #[test]
 fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
     let rules = [
-        // Two that a recovery has left of three.
+        // A recovery has left two of three members.
         (QuorumRule::stable(vec![replica(1), replica(2)]), false),
         (
             QuorumRule::joint(
@@ -422,7 +424,7 @@ fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
             ),
             true,
         ),
-        // The old members could have chosen it before the move, whatever the new ones hold.
+        // The old members could have chosen the value before the move, whatever the new ones hold.
         (
             QuorumRule::joint(
                 vec![replica(1), replica(5), replica(2)],
@@ -461,7 +463,7 @@ fn with_a_member_down_a_doomed_attempt_still_learns_what_the_majority_asks_for()
     assert!(matches!(step, Step::Retry { .. }));
     assert_eq!(proposer.asked(), Some(ballot(900_000)));
 
-    // Without a majority there is nothing to wait for, nor in an epoch that has ended.
+    // The proposer does not wait if no majority can answer, or if its epoch is outdated.
     let (mut proposer, _) = doomed(Reason::Horizon);
     let step = proposer.on_unreachable(replica(3));
     assert!(matches!(step, Step::Retry { .. }));

@@ -7,14 +7,15 @@ use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
 use alloc::vec::Vec;
 
-/// Where a read stands.
+/// The state of a read, given the answers so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reading {
     /// Wait for more replies.
     Wait,
     /// A majority durably holds this ballot: return its value.
     Agreed(Ballot),
-    /// Every member has answered or failed, and a majority answered, but no majority agrees: an identity round decides.
+    /// All members have answered or failed. A majority answered, but no majority agrees on a ballot. The caller must settle the
+    /// value with a Prepare and an Accept.
     Split,
     /// A majority cannot be reached.
     Impossible,
@@ -29,7 +30,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A read of one register under a rule.
+    /// Starts a read of one register from the members of `rule`.
     #[must_use]
     pub fn new(rule: QuorumRule) -> Self {
         Self {
@@ -39,7 +40,7 @@ impl Reader {
         }
     }
 
-    /// A member durably holds this ballot.
+    /// Records that a member durably holds the ballot `accepted`.
     pub fn on_answer(&mut self, from: Replica, accepted: Ballot) -> Reading {
         if self.rule.contains(from) && !self.tally.has_heard(from) {
             self.tally.record(from, true);
@@ -48,13 +49,13 @@ impl Reader {
         self.reading()
     }
 
-    /// A member refused or cannot be reached.
+    /// Records that a member refused or cannot be reached.
     pub fn on_unreachable(&mut self, from: Replica) -> Reading {
         self.tally.record(from, false);
         self.reading()
     }
 
-    /// Where the read stands.
+    /// Returns the state of the read, given the answers so far.
     #[must_use]
     pub fn reading(&self) -> Reading {
         for (_, ballot) in &self.answers {
@@ -67,6 +68,7 @@ impl Reader {
                 return Reading::Agreed(*ballot);
             }
         }
+
         let all_heard = self
             .rule
             .members()
@@ -98,7 +100,7 @@ impl Reader {
             .map(|(from, _)| *from)
     }
 
-    /// Whether a majority has answered, agreeing or not: the stragglers are now worth hurrying for.
+    /// Whether a majority has answered, even if it disagrees. The caller then need not wait long for the other members.
     #[must_use]
     pub fn has_majority_answered(&self) -> bool {
         self.tally.verdict() == Verdict::Reached

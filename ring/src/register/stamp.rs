@@ -1,33 +1,35 @@
 //! Which snapshots show a version, and so keep it from being removed.
 //!
-//! A snapshot is a generation of its bucket. It shows each key's newest version that was written under an earlier generation.
+//! A bucket's generation is a counter, and each snapshot is identified by one value of it. The snapshot shows each key's newest
+//! version that was written under an earlier generation.
 
 use crate::ballot::Ballot;
 use crate::id::Generation;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The generations under which a version was written and replaced. Either is 0 if the bucket had no snapshots then: every later
-/// snapshot has a higher generation anyway.
+/// The bucket's generations (values of a counter that each snapshot raises) when a version was written and when it was replaced.
+/// Either is 0 if the bucket had no snapshots then, which works because every later snapshot has a higher generation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The generation under which it was written.
+    /// The generation under which the version was written.
     pub generation: Generation,
-    /// The generation under which it was replaced. A proposal that failed can leave it too high, but never too low.
+    /// The generation under which the version was replaced. A proposal that failed can leave it too high, but never too low.
     pub until: Generation,
-    /// No version from this id up to this one was written under an earlier generation, so a reader can skip them all.
+    /// The id of the first in a run of versions that ends with this one. None of them was written under an earlier generation, so
+    /// a reader that looks for an earlier generation can skip the whole run.
     pub run_start: Option<Ballot>,
-    /// Whether the version is [`Hidden`]. Only its key stores that.
+    /// Whether the version is [`Hidden`]. This is stored in the key's register, not with the stamp.
     #[serde(skip)]
     pub is_hidden: bool,
 }
 
-/// The versions that have left a key, and whose rows stay for the snapshots that hold them. No later snapshot shows one.
+/// The versions that were removed from a key, but stay stored because snapshots hold them. Later snapshots do not show them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Hidden(Vec<(Ballot, Generation, Generation)>);
 
 impl Hidden {
-    /// Records that a version leaves under the generation `now`.
+    /// Hides a version that is removed while the bucket's generation is `now`.
     pub fn add(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
         self.0.push((id, stamp.generation, stamp.until.min(now)));
     }
@@ -37,7 +39,7 @@ impl Hidden {
         self.0.retain(|it| it.0 != id);
     }
 
-    /// Their ids.
+    /// Returns the ids of the hidden versions.
     pub fn ids(&self) -> impl Iterator<Item = Ballot> {
         self.0.iter().map(|it| it.0)
     }
@@ -54,7 +56,7 @@ impl Hidden {
         })
     }
 
-    /// The newest one that a snapshot holds. The snapshot shows no version below it.
+    /// Returns the newest hidden version that `snapshot` holds. The snapshot shows no older version of the key.
     #[must_use]
     pub fn held_by(&self, snapshot: Generation) -> Option<Ballot> {
         let held =
@@ -62,7 +64,7 @@ impl Hidden {
         held.map(|it| it.0).max()
     }
 
-    /// Whether there is none.
+    /// Whether no version is hidden.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -70,7 +72,7 @@ impl Hidden {
 }
 
 impl Stamp {
-    /// The stamp of a version that is written on top of one with `before`.
+    /// Returns the stamp of the new version `id`. `before` is the stamp of the version that it supersedes.
     #[must_use]
     pub fn on_top(id: Ballot, generation: Generation, before: Self) -> Self {
         let run_start = before.run_start.filter(|_| before.generation == generation);
@@ -94,7 +96,7 @@ impl Stamp {
         self.replaced(Generation(u64::MAX))
     }
 
-    /// The last generation that is recorded: `until`, or for the newest version its own.
+    /// Returns the generation under which the version was replaced or, if it is still the newest, written.
     #[must_use]
     pub fn last_generation(self) -> Generation {
         match self == self.current() {

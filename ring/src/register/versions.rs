@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 /// One version of a key, an object or a delete marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Version {
-    /// The ballot of the proposal that created it, so ids order versions by age.
+    /// The ballot of the proposal that created the version, so ids order versions by age.
     pub id: Ballot,
-    /// Whether it is the null version, of which a key has one at most.
+    /// Whether this is S3's "null" version, which is written while versioning is off or suspended. A key has at most one.
     pub is_null: bool,
     /// Creation time in milliseconds since 1970, for display and for age-based rules. The time in `id` is a ballot's time, which
     /// may be ahead of every clock.
@@ -34,7 +34,7 @@ pub struct Version {
 /// - No version is newer than the newest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Versions {
-    /// The newest, which the register itself holds.
+    /// The newest version, which the key's register itself holds.
     pub newest: Option<Version>,
     /// The null version, if it is not the newest. It may have been removed since.
     pub null: Option<Ballot>,
@@ -47,7 +47,7 @@ pub struct Versions {
 pub struct Change {
     /// What the register records afterwards.
     pub next: Versions,
-    /// The previously newest version, which moves to its row.
+    /// The version that was the newest until now. It must be copied to its own row first.
     pub keeps: Option<Ballot>,
     /// A version that was already removed, whose row becomes a tombstone.
     pub drops: Option<Ballot>,
@@ -112,7 +112,7 @@ impl Versions {
         }
     }
 
-    /// Whether the row of a version counts: it is older than the newest, and was not removed.
+    /// Whether readers should use the stored row of version `id`: the version is older than the newest, and was not removed.
     #[must_use]
     pub fn counts_row(&self, id: Ballot) -> bool {
         self.newest.is_some_and(|newest| id < newest.id) && self.removed != Some(id)
@@ -127,7 +127,7 @@ impl Versions {
         }
     }
 
-    /// Whether it is empty.
+    /// Whether no version and no removal is recorded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -203,7 +203,7 @@ mod tests {
         let promoted = without.next.remove(at(3), Some(version(2)));
         assert_eq!(promoted.drops, Some(at(1)));
         assert_eq!(promoted.next.newest, Some(version(2)));
-        // It was a row, and is the newest again.
+        // Version 2 is the newest again, so its row is ignored.
         assert!(!promoted.next.counts_row(at(2)));
         assert!(!promoted.next.counts_row(at(3)));
         let none = promoted.next.remove(at(2), None);

@@ -2,8 +2,7 @@
 //!
 //! This crate is optimised, and of the product it imports only `ring`. So an edit elsewhere does not rebuild it.
 //!
-//! - [`simulation`]: the register's state machines under one seed (ring 1 of the proof), and whole clusters that move and
-//!   heal;
+//! - [`simulation`]: the register's state machines under one seed, and whole clusters that move and heal;
 //! - [`control`]: the control register's machines, likewise;
 //! - [`space`]: placement on disks that fill up;
 //! - [`checkers`]: what a history must satisfy, each named for the promise that it guards;

@@ -4,7 +4,7 @@
 //! - [`model`]: what S3 owes a client, and the search for differences;
 //! - [`chaos`]: real clusters on a real kernel, and every fault that they must survive;
 //! - [`policies`]: a second evaluator of policies, and the search for differences;
-//! - [`whole`]: whole clusters of the real code under one seed (ring 2 of the proof).
+//! - [`whole`]: whole clusters of the real code under one seed.
 //!
 //! The other modules come from [`ringfort_protocol_tests`].
 

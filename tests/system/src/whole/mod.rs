@@ -1,5 +1,5 @@
 //! Whole clusters under one seed: the real code of gateways and storage nodes, on a network, disks, clocks and
-//! randomness that a seed decides (ring 2 of the proof).
+//! randomness that a seed decides.
 //!
 //! A run is one thread, one tokio runtime with a paused clock, and one process: nothing else decides what comes first, so
 //! the same seed gives the same trace, byte by byte.
