@@ -5,31 +5,32 @@
 //! a-very-long-name-<20 digits><12 digits>-s3alias     generated: the bucket's beginning, and digests of both names
 //! ```
 //!
-//! Promises: an alias has one meaning. No bucket's name has the suffix, a snapshot's name has no `--`, and a generated alias has
-//! none either. So no choice of names lets one account take over another's alias.
+//! Every alias is unambiguous: bucket names cannot end with `-s3alias`, and neither snapshot names nor generated aliases contain
+//! `--`. So no choice of names lets one account take over another's alias.
 
 use super::names::BucketName;
 use sha2::{Digest as _, Sha256};
 
-/// What every alias ends with, and no bucket's name.
+/// The suffix of every snapshot alias. Bucket names must not end with it.
 pub(crate) const SUFFIX: &str = "-s3alias";
 const SEPARATOR: &str = "--";
 /// The longest label of a host name. Clients refuse longer bucket names.
 const LABEL_BYTES_MAX: usize = 63;
 const BEGINNING_BYTES_MAX: usize = 20;
-/// Enough that nobody finds a second bucket name with the same digest.
+/// The number of hex digits in the digest of the bucket's name. It is large enough that nobody can find a second name with the
+/// same digest.
 const BUCKET_DIGITS: usize = 20;
 const SNAPSHOT_DIGITS: usize = 12;
 
-/// What an alias says about its bucket and its snapshot.
+/// A parsed alias: a name under which clients read a bucket's snapshot as if it were a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Alias<'a> {
-    /// Both names.
+    /// An alias that contains the full names of the bucket and the snapshot.
     Plain {
         bucket: BucketName,
         snapshot: &'a str,
     },
-    /// Enough to recognise them.
+    /// An alias that contains digests of the two names, because the names are too long for a host name.
     Generated {
         /// What the bucket's name begins with.
         beginning: &'a str,
@@ -39,7 +40,8 @@ pub enum Alias<'a> {
 }
 
 impl<'a> Alias<'a> {
-    /// The alias to give to clients: the plain one if it fits into a host name.
+    /// Returns the alias of a bucket's snapshot. It is `BUCKET--SNAPSHOT-s3alias` if that fits into a label of a host name, and a
+    /// shorter form with digests otherwise.
     #[must_use]
     pub fn text_of(bucket: &BucketName, snapshot: &str) -> String {
         let plain = format!("{bucket}{SEPARATOR}{snapshot}{SUFFIX}");
@@ -58,7 +60,8 @@ impl<'a> Alias<'a> {
         )
     }
 
-    /// `None` if the text has neither form. The plain form is understood at any length, for clients that allow it.
+    /// Parses an alias, or returns `None` if the text is not one. The plain form is accepted even if it is too long for a host
+    /// name, because some clients can send it.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let rest = text.strip_suffix(SUFFIX)?;
@@ -75,7 +78,7 @@ impl<'a> Alias<'a> {
         })
     }
 
-    /// Whether it belongs to the bucket with this name.
+    /// Returns whether the alias refers to the bucket `name`.
     #[must_use]
     pub fn names_bucket(&self, name: &BucketName) -> bool {
         match self {
@@ -86,7 +89,7 @@ impl<'a> Alias<'a> {
         }
     }
 
-    /// Whether it belongs to its bucket's snapshot with this name.
+    /// Returns whether the alias refers to a snapshot called `name`. This does not check the bucket.
     #[must_use]
     pub fn names_snapshot(&self, name: &str) -> bool {
         match self {
@@ -104,7 +107,8 @@ fn digest(name: &str, digits: usize) -> String {
     text
 }
 
-/// Whether it is words of lowercase letters and digits with single hyphens between them, and fits into a host name.
+/// Returns whether `text` fits into a label of a host name, and consists of lowercase letters and digits with single hyphens
+/// between them.
 fn is_label(text: &str) -> bool {
     let is_word = |word: &str| {
         !word.is_empty()

@@ -37,7 +37,7 @@ pub enum ChecksumAlgorithm {
 }
 
 impl ChecksumAlgorithm {
-    /// All of them.
+    /// Every supported algorithm.
     pub const ALL: [Self; 10] = [
         Self::Crc32,
         Self::Crc32c,
@@ -51,10 +51,10 @@ impl ChecksumAlgorithm {
         Self::XxHash128,
     ];
 
-    /// What S3 computes and keeps when the client names none.
+    /// The algorithm that S3 uses if the client chooses none.
     pub const DEFAULT: Self = Self::Crc64Nvme;
 
-    /// The name in headers and documents, and in the XML element's name after `Checksum`.
+    /// Returns the algorithm's name in headers and documents, such as `CRC32`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -121,7 +121,7 @@ impl ChecksumAlgorithm {
             .find(|a| a.header_name().eq_ignore_ascii_case(name))
     }
 
-    /// How many bytes a value has.
+    /// Returns the length of this algorithm's checksums, in bytes.
     #[must_use]
     pub const fn digest_bytes(self) -> usize {
         match self {
@@ -134,7 +134,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The kind of checksum a multipart upload has unless it says otherwise.
+    /// Returns the checksum type of a multipart upload that chooses this algorithm but no type.
     #[must_use]
     pub const fn default_type(self) -> ChecksumType {
         match self {
@@ -143,7 +143,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether S3 has this kind for this algorithm: only CRCs can be combined, and CRC-64/NVME is never composite.
+    /// Returns whether S3 allows this algorithm with `checksum_type`. A full-object checksum needs a CRC, because only CRCs can
+    /// be computed from those of the parts. CRC-64/NVME is never composite.
     #[must_use]
     pub const fn supports(self, checksum_type: ChecksumType) -> bool {
         match (self, checksum_type) {
@@ -153,7 +154,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether the first release cannot read it.
+    /// Returns whether this algorithm was added after Ringfort's first release, which cannot read such checksums.
     #[must_use]
     pub const fn is_newer(self) -> bool {
         !matches!(
@@ -200,7 +201,7 @@ impl ChecksumType {
     }
 }
 
-/// One checksum. Invariant: as many bytes as the algorithm has.
+/// A checksum and its algorithm. Invariant: `bytes` has the algorithm's digest length.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ChecksumValue {
     algorithm: ChecksumAlgorithm,
@@ -208,7 +209,7 @@ pub struct ChecksumValue {
 }
 
 impl ChecksumValue {
-    /// Reads a value's base64; `None` if it is not base64 or not of the right length.
+    /// Parses a checksum from base64. Returns `None` if the text is not base64, or has the wrong length for the algorithm.
     #[must_use]
     pub fn parse(algorithm: ChecksumAlgorithm, text: &str) -> Option<Self> {
         // The longest legal text has 88 characters: nothing longer is worth decoding.
@@ -237,7 +238,7 @@ impl ChecksumValue {
             .fold(0, |crc, byte| (crc << 8) | u64::from(*byte))
     }
 
-    /// Which algorithm.
+    /// Returns the algorithm that produced this checksum.
     #[must_use]
     pub const fn algorithm(&self) -> ChecksumAlgorithm {
         self.algorithm
@@ -249,7 +250,7 @@ impl ChecksumValue {
         &self.bytes
     }
 
-    /// The base64 that headers and documents carry.
+    /// Returns the checksum in base64, as it appears in headers and documents.
     #[must_use]
     pub fn to_base64(&self) -> String {
         BASE64.encode(&self.bytes)
@@ -265,7 +266,7 @@ pub struct PartChecksum {
     pub size: u64,
 }
 
-/// The checksum of an object from those of its parts, in order.
+/// Computes an object's checksum from the checksums of its parts, which must be in order.
 ///
 /// # Errors
 /// `InvalidRequest` if S3 does not support the type with this algorithm, or a part uses a different algorithm.
@@ -284,6 +285,7 @@ pub fn combine(
             part.value.algorithm.name()
         )));
     }
+
     Ok(match (checksum_type, algorithm.crc()) {
         (ChecksumType::FullObject, Some(crc)) => {
             let empty = crc_fast::checksum(crc, b"");
@@ -352,7 +354,7 @@ impl Hasher {
         Self { algorithm, state }
     }
 
-    /// Which algorithm.
+    /// Returns the algorithm that this hasher computes.
     #[must_use]
     pub const fn algorithm(&self) -> ChecksumAlgorithm {
         self.algorithm

@@ -1,7 +1,7 @@
 //! What a request's headers say about checksums: `Content-MD5`, `x-amz-checksum-*`, `x-amz-trailer`,
 //! `x-amz-sdk-checksum-algorithm`, and a multipart upload's `x-amz-checksum-algorithm` and `-type`.
 //!
-//! Every header listed is understood or refused, never ignored. The comparison happens in `payload`.
+//! Each of these headers is either honoured or refused, never ignored. The `payload` module compares the values with the body.
 
 use super::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue, unsupported_type};
 use super::error::{ErrorCode, S3Error};
@@ -17,7 +17,7 @@ const ALGORITHM: &str = "x-amz-checksum-algorithm";
 const TYPE: &str = "x-amz-checksum-type";
 const MODE: &str = "x-amz-checksum-mode";
 
-/// What a request promises about its body. Invariant: at most one of `declared` and `trailer` is set.
+/// The checksums that a request declares for its body. Invariant: at most one of `declared` and `trailer` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestChecksums {
     content_md5: Option<[u8; 16]>,
@@ -26,7 +26,7 @@ pub struct RequestChecksums {
 }
 
 impl RequestChecksums {
-    /// Reads the headers of any request that has a body.
+    /// Parses the checksum headers of a request that has a body.
     ///
     /// # Errors
     /// `InvalidDigest` for a malformed `Content-MD5`; `InvalidRequest` for a malformed, unknown or second checksum, and for an
@@ -52,7 +52,7 @@ impl RequestChecksums {
         self.content_md5
     }
 
-    /// The value that a header declares.
+    /// Returns the checksum in the `x-amz-checksum-<algorithm>` header, if there is one.
     #[must_use]
     pub const fn declared(&self) -> Option<&ChecksumValue> {
         self.declared.as_ref()
@@ -80,10 +80,10 @@ impl RequestChecksums {
     }
 }
 
-/// The checksum that CreateMultipartUpload selects for its parts and its object; `None`: none was named.
+/// Returns the checksum algorithm and type that a CreateMultipartUpload request selects, or `None` if it selects none.
 ///
 /// # Errors
-/// `InvalidRequest` for an unknown name, a type without an algorithm, or a pair that S3 does not have.
+/// `InvalidRequest` for an unknown name, a type without an algorithm, or a combination that S3 does not support.
 pub fn multipart_checksum(
     headers: &HeaderMap,
 ) -> Result<Option<(ChecksumAlgorithm, ChecksumType)>, S3Error> {
@@ -121,7 +121,7 @@ pub fn asked_algorithm(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>,
     Ok(Some(algorithm))
 }
 
-/// `x-amz-checksum-type` alone, as CompleteMultipartUpload may repeat it.
+/// Parses `x-amz-checksum-type`. CompleteMultipartUpload may send this header without an algorithm.
 ///
 /// # Errors
 /// `InvalidRequest` for an unknown name.
@@ -151,7 +151,7 @@ fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>, S3Error> {
     bytes.try_into().map(Some).map_err(|_| invalid())
 }
 
-/// The one `x-amz-checksum-<algorithm>` header of a body.
+/// Parses the request's `x-amz-checksum-<algorithm>` header. A request may have at most one.
 fn declared(headers: &HeaderMap) -> Result<Option<ChecksumValue>, S3Error> {
     let mut only = None;
     for (name, value) in headers {
@@ -169,19 +169,22 @@ fn declared(headers: &HeaderMap) -> Result<Option<ChecksumValue>, S3Error> {
     Ok(only)
 }
 
-/// The header that names an algorithm which the first release cannot store, if any does.
+/// Checks whether the request uses a checksum algorithm that was added after Ringfort's first release. If so, returns the name of
+/// the header that selects it.
 #[must_use]
 pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
-    // This runs for every request, and one pass over its names is cheaper than a look-up for each algorithm.
+    // This runs for every request. One pass over the header names is cheaper than a look-up for each algorithm.
     let may_name = |name: &str| name == TRAILER || name.starts_with(CHECKSUM_PREFIX);
     if !headers.keys().any(|name| may_name(name.as_str())) {
         return None;
     }
+
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let (trailer, named) = (text(TRAILER), text(ALGORITHM));
     let names = |value: Option<&str>, algorithm: &str| {
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case(algorithm))
     };
+
     let mut newer = ChecksumAlgorithm::ALL
         .into_iter()
         .filter(|algorithm| algorithm.is_newer());
@@ -197,7 +200,7 @@ pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
     })
 }
 
-/// The one checksum that `x-amz-trailer` announces. S3 supports no other trailers.
+/// Returns the checksum algorithm that `x-amz-trailer` announces. S3 allows one checksum in a trailer, and nothing else.
 fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> {
     let mut announced = None;
     for value in headers.get_all(TRAILER) {
@@ -213,8 +216,11 @@ fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> 
     Ok(announced)
 }
 
-/// SDKs name the algorithm they send a value of; a name without its value means the value was lost. If the two differ, S3's API
-/// model says `BadDigest`, but S3 itself returns `InvalidRequest` (<https://github.com/versity/versitygw/issues/1598>).
+/// Checks `x-amz-sdk-checksum-algorithm` against `named`, the algorithm of the checksum that the request carries.
+///
+/// SDKs send this header together with a checksum, so the header alone means that the checksum was lost. If the algorithms
+/// differ, S3's API model says `BadDigest`, but S3 itself returns `InvalidRequest`
+/// (<https://github.com/versity/versitygw/issues/1598>).
 fn check_sdk_algorithm(
     headers: &HeaderMap,
     named: Option<ChecksumAlgorithm>,

@@ -165,6 +165,7 @@ fn a_multipart_upload_settles_algorithm_and_type() {
         check(&[(ALGORITHM, "CRC32C"), (TYPE, "FULL_OBJECT")]).unwrap(),
         Some((ChecksumAlgorithm::Crc32c, ChecksumType::FullObject))
     );
+
     for lines in [
         &[(ALGORITHM, "MD4")][..],
         &[(TYPE, "FULL_OBJECT")],

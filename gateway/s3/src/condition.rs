@@ -1,8 +1,9 @@
-//! Conditional requests: what a client demands of the current object, and the verdict.
+//! Parses and evaluates the conditions of requests, such as `If-Match`.
 //!
-//! Reads follow S3's precedence (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html>); writes support
-//! `If-Match` and `If-None-Match: *` only (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html>).
-//! Pure: the coordinator evaluates a write's condition inside its round. Dates are in whole seconds, as in HTTP.
+//! Reads follow S3's order of precedence (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html>). Writes
+//! support only `If-Match` and `If-None-Match: *`
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html>). The functions are pure, so a write's
+//! condition can be evaluated inside the consensus round that commits the write. Dates are in whole seconds, as in HTTP.
 
 use super::error::{ErrorCode, S3Error};
 use super::etag::{ETag, ETagMatch};
@@ -22,7 +23,7 @@ const IF_MATCH_LAST_MODIFIED_TIME: HeaderName =
     HeaderName::from_static("x-amz-if-match-last-modified-time");
 const IF_MATCH_SIZE: HeaderName = HeaderName::from_static("x-amz-if-match-size");
 
-/// What a read demands. Empty: nothing.
+/// The conditional headers of a read. The default value has no conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadCondition {
     if_match: Option<ETagMatch>,
@@ -31,19 +32,19 @@ pub struct ReadCondition {
     if_unmodified_since_unix_s: Option<u64>,
 }
 
-/// The verdict on a read.
+/// The result of evaluating a read's conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadVerdict {
-    /// Serve it.
+    /// The conditions hold, so the object is served.
     Proceed,
-    /// 304, because of the named header.
+    /// Respond with 304. The field names the header that caused this.
     NotModified(&'static str),
-    /// 412, because of the named header.
+    /// Respond with 412. The field names the header whose condition failed.
     PreconditionFailed(&'static str),
 }
 
 impl ReadCondition {
-    /// The conditions of GET and HEAD. A date that cannot be read is ignored (RFC 9110, 13.1.3).
+    /// Parses the conditions of a GET or HEAD. An invalid date is ignored (RFC 9110, 13.1.3).
     #[must_use]
     pub fn parse(headers: &HeaderMap) -> Self {
         Self::from_headers(
@@ -55,7 +56,7 @@ impl ReadCondition {
         )
     }
 
-    /// The conditions of a copy on its source: `x-amz-copy-source-if-*`.
+    /// Parses the conditions that a copy places on its source: `x-amz-copy-source-if-*`.
     #[must_use]
     pub fn parse_copy_source(headers: &HeaderMap) -> Self {
         Self::from_headers(
@@ -82,16 +83,17 @@ impl ReadCondition {
         }
     }
 
-    /// Whether nothing is demanded.
+    /// Returns whether the request has no conditions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Evaluates a read of an object with this tag and time. A satisfied `If-Match` overrides `If-Unmodified-Since`, and
-/// `If-None-Match` overrides `If-Modified-Since`. The latter is ignored if its date is in the future: RFC 9110 dropped that rule,
-/// but S3 still follows it (<https://github.com/apache/opendal/pull/5500>).
+/// Evaluates a read's conditions against an object's ETag and modification time.
+///
+/// `If-Match` overrides `If-Unmodified-Since`, and `If-None-Match` overrides `If-Modified-Since`. An `If-Modified-Since` date in
+/// the future is ignored. RFC 9110 dropped that rule, but S3 still follows it (<https://github.com/apache/opendal/pull/5500>).
 #[must_use]
 pub fn evaluate_read(
     condition: &ReadCondition,
@@ -102,6 +104,7 @@ pub fn evaluate_read(
     let modified_unix_s = unix_s(last_modified);
     // The object's own date never counts as future, even if the clock that set it is slightly ahead of this one.
     let present_unix_s = unix_s(now).max(modified_unix_s);
+
     match (&condition.if_match, condition.if_unmodified_since_unix_s) {
         (Some(wanted), _) if !wanted.matches_strongly(etag) => {
             return ReadVerdict::PreconditionFailed("If-Match");
@@ -111,6 +114,7 @@ pub fn evaluate_read(
         }
         _ => {}
     }
+
     match (&condition.if_none_match, condition.if_modified_since_unix_s) {
         (Some(known), _) if known.matches_weakly(etag) => ReadVerdict::NotModified("If-None-Match"),
         (None, Some(date)) if (modified_unix_s..=present_unix_s).contains(&date) => {
@@ -120,20 +124,22 @@ pub fn evaluate_read(
     }
 }
 
-/// Whether to honour a `Range`. `If-Range` names the object that the client already has part of. If it has been replaced, the
-/// whole new object is returned (RFC 9110, 13.1.5); otherwise the client would splice two objects together. A date never matches,
-/// because two objects may have been written in the same second.
+/// Returns whether `If-Range` allows the request's `Range` to be served.
+///
+/// `If-Range` identifies the object that the client already has part of. If that object has been replaced, the client must get
+/// the whole new one (RFC 9110, 13.1.5), or it would splice two objects together. A date in `If-Range` never matches, because two
+/// objects may have been written in the same second.
 #[must_use]
 pub fn range_counts(headers: &HeaderMap, etag: &ETag) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
         return true;
     };
-    // One tag, not a list. An invalid tag matches no object.
+    // `If-Range` takes a single ETag, not a list. An invalid ETag matches no object.
     let wanted = ETagMatch::parse(value.as_bytes());
     matches!(&wanted, ETagMatch::OneOf(tags) if tags.len() == 1) && wanted.matches_strongly(etag)
 }
 
-/// Evaluates the conditions on a copy's source. What would be a 304 for a read fails the copy too.
+/// Evaluates the conditions on a copy's source. Where a read would return 304, a copy fails.
 ///
 /// # Errors
 /// `PreconditionFailed` (412).
@@ -151,37 +157,37 @@ pub fn evaluate_copy_source(
     }
 }
 
-/// `PreconditionFailed`, because of the named header.
+/// Returns a `PreconditionFailed` error that names the header whose condition failed.
 #[must_use]
 pub fn failed(header: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::PreconditionFailed).with_extra("Condition", header)
 }
 
-/// What a write demands of the object that it replaces or deletes.
+/// The condition that a write places on the object that it replaces or deletes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum WriteCondition {
-    /// Nothing.
+    /// The write is unconditional.
     #[default]
     None,
-    /// An object exists and has one of these tags.
+    /// The object must exist and match one of these ETags.
     IfMatch(ETagMatch),
-    /// No object exists.
+    /// The key must have no object.
     IfAbsent,
 }
 
-/// The verdict on a write.
+/// The result of evaluating a write's condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteVerdict {
-    /// Write it.
+    /// The condition holds, so the write goes ahead.
     Proceed,
-    /// 412.
+    /// The condition does not hold: respond with 412.
     PreconditionFailed,
-    /// 404: `If-Match` on a key without an object.
+    /// The request has `If-Match`, but the key has no object: respond with 404.
     NoSuchKey,
 }
 
 impl WriteCondition {
-    /// The condition of PUT, Copy, Complete or DELETE.
+    /// Parses the condition of a write, such as PutObject, CopyObject, CompleteMultipartUpload or DeleteObject.
     ///
     /// # Errors
     /// `NotImplemented` for `If-None-Match` with a tag, for both headers at once, for conditions by date, and for the conditions
@@ -212,14 +218,15 @@ impl WriteCondition {
         }
     }
 
-    /// The condition of one entry of a DeleteObjects document, by its `ETag` element.
+    /// Builds the condition for one entry of a DeleteObjects request from the entry's `ETag` element.
     #[must_use]
     pub fn if_match(etag: &str) -> Self {
         Self::IfMatch(ETagMatch::parse(etag.as_bytes()))
     }
 }
 
-/// Checks a write against `current`, the tag of the current object, if any. A delete marker is not an object.
+/// Evaluates a write's condition. `current` is the ETag of the current object, or `None` if the key has no object or its newest
+/// version is a delete marker.
 #[must_use]
 pub fn evaluate_write(condition: &WriteCondition, current: Option<&ETag>) -> WriteVerdict {
     match (condition, current) {
@@ -243,7 +250,7 @@ fn not_implemented(header: &str) -> S3Error {
     .with_extra("Header", header)
 }
 
-/// The tags of a header; several lines are one list (RFC 9110, 5.3).
+/// Parses the ETags in a header. Repeated header lines form one list (RFC 9110, 5.3).
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Option<ETagMatch> {
     let lines: Vec<&[u8]> = headers
         .get_all(name)
@@ -279,7 +286,8 @@ mod tests {
             .collect()
     }
 
-    /// Judges a read of object `a`, modified `offset_s` after `DATE` and half a second, at that moment or at `DATE`.
+    /// Checks the verdict on a read of an object with the ETag `a`, which was modified `offset_s` + 0.5 seconds after `DATE`. The
+    /// read happens at that time or at `DATE`, whichever is later.
     #[track_caller]
     fn check_read(lines: &[(&'static str, &str)], offset_s: i64, expected: ReadVerdict) {
         let modified = UNIX_EPOCH
@@ -290,6 +298,7 @@ mod tests {
             evaluate_read(&condition, &ETag::from_text("a"), modified, now),
             expected
         );
+
         let copy: Vec<_> = lines
             .iter()
             .map(|(name, value)| {
@@ -359,7 +368,7 @@ mod tests {
         assert_eq!(judged(before, date - 1), ReadVerdict::Proceed);
         let same = ReadVerdict::NotModified("If-Modified-Since");
         assert_eq!(judged(before, date), same);
-        // This clock is behind that of the write.
+        // The reader's clock is behind the writer's.
         assert_eq!(judged(date, date - 1), same);
     }
 

@@ -1,8 +1,7 @@
 //! Bucket and object settings that Ringfort does not have, and what S3 answers when they are unset.
 //!
-//! Terraform, rclone and `mc` read them all before they do anything. Each answer is accurate for a store in which no such setting
-//! can be in force. For the same reason, removing a setting or setting its current value succeeds. Requests that would set
-//! anything else get [`super::operation`]'s 501.
+//! Terraform, rclone and `mc` read all these settings before they do anything else. Ringfort truthfully reports each as unset.
+//! Removing a setting, or setting the value that it already has, works as it does on S3. Setting any other value fails with 501.
 
 use super::error::{ErrorCode, S3Error};
 use super::operation::not_implemented;
@@ -11,24 +10,24 @@ use super::switched_off::SwitchedOff;
 use super::xml::read_setting::is_same_setting;
 use super::xml::write::Document;
 
-/// The one setting that has two ways of being off: unset, and this.
+/// The sub-resource of transfer acceleration. It is the only setting that can be off in two ways: unset, or `Suspended`.
 const ACCELERATE: &str = "accelerate";
 const SUSPENDED: &str = "<Status>Suspended</Status>";
 
-/// One setting, and what its absence looks like.
+/// An S3 setting that Ringfort does not support, and how to report it as unset.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Configuration {
-    /// The sub-resource that names it.
+    /// The query parameter that selects the setting, such as `logging`.
     pub sub_resource: &'static str,
-    /// AWS's name for the read.
+    /// The name of the S3 operation that reads the setting.
     pub operation: &'static str,
-    /// AWS's name for the removal, if there is one.
+    /// The name of the S3 operation that deletes the setting, if there is one.
     pub delete: Option<&'static str>,
-    /// S3's error for a removal that finds nothing, if that fails.
+    /// The error that S3 returns for deleting the setting while it is unset, or `None` if that succeeds.
     pub delete_refusal: Option<ErrorCode>,
-    /// AWS's name for the write, if a write can restate the current value.
+    /// The name of the S3 operation that writes the setting. `None` if every write would turn the feature on.
     pub put: Option<&'static str>,
-    /// What it belongs to.
+    /// Whether the setting belongs to a bucket or to an object.
     pub of: SettingScope,
     absence: UnsetResponse,
 }
@@ -44,9 +43,9 @@ pub enum SettingScope {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum UnsetResponse {
-    /// 200, with this root element and content.
+    /// Respond with 200 and an XML document. The fields are its root element and its content.
     Document(&'static str, &'static str),
-    /// An empty list with this root, or an error if a parameter names a specific entry.
+    /// Respond with an empty list. If the query parameter `name` asks for a specific entry, fail with `code` instead.
     List {
         root: &'static str,
         inner: &'static str,
@@ -56,7 +55,7 @@ enum UnsetResponse {
 }
 
 impl Configuration {
-    /// All of them.
+    /// Returns all unsupported settings that can be read.
     #[must_use]
     pub fn all() -> &'static [Self] {
         TABLE
@@ -73,7 +72,7 @@ impl Configuration {
     /// The document that describes the unset state.
     ///
     /// # Errors
-    /// If S3 reports it with an error.
+    /// S3's "not found" error if the query asks for a specific entry of a list.
     pub fn absent(&self, query: &Query, off: SwitchedOff) -> Result<String, S3Error> {
         let written = |root, inner| {
             let mut document = Document::new(root);
@@ -99,7 +98,8 @@ impl Configuration {
         }
     }
 
-    /// Accepts a document that restates the current value. Returns whether it suspends acceleration, which the bucket remembers.
+    /// Checks that a Put's document leaves the setting as it is. Returns `true` if it sets transfer acceleration to `Suspended`,
+    /// which the caller must record so that a Get can report it.
     ///
     /// # Errors
     /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
@@ -161,7 +161,7 @@ const fn document(
     row(sub_resource, operation, SettingScope::Bucket, absence)
 }
 
-/// Settings of which a bucket may have several, each with an id.
+/// Builds the table row for a setting that is a list of entries, each with an id.
 const fn list(
     sub_resource: &'static str,
     operation: &'static str,
@@ -177,7 +177,7 @@ const fn list(
         .refused_with(ErrorCode::NoSuchConfiguration)
 }
 
-/// Each row's page is `https://docs.aws.amazon.com/AmazonS3/latest/API/API_<operation>.html`.
+/// The unsupported settings. AWS documents each at `https://docs.aws.amazon.com/AmazonS3/latest/API/API_<operation>.html`.
 #[rustfmt::skip]
 static TABLE: &[Configuration] = &[
     document("abac", "GetBucketAbac", "AbacStatus", "<Status>Disabled</Status>").put_by("PutBucketAbac"),
@@ -189,7 +189,6 @@ static TABLE: &[Configuration] = &[
         "default-storage-class", "GetBucketDefaultStorageClass", "DefaultStorageClassConfiguration",
         "<DefaultStorageClass>STANDARD</DefaultStorageClass>",
     ).put_by("PutBucketDefaultStorageClass"),
-    // AWS has encrypted every bucket since 2023, and reports that. Nothing is encrypted here, so this reports no configuration.
     list(
         "intelligent-tiering", "ListBucketIntelligentTieringConfigurations",
         "ListBucketIntelligentTieringConfigurationsOutput",
@@ -241,6 +240,7 @@ mod tests {
     #[test]
     fn a_list_is_empty_and_nothing_in_it_can_be_named() {
         let query = |raw: &str| Query::parse(raw).unwrap();
+
         for (of, name, id, code) in [
             (
                 SettingScope::Bucket,
@@ -274,6 +274,7 @@ mod tests {
             row.check_same(document.as_bytes())
                 .map_err(|error| error.code)
         };
+
         for (of, name, same, other) in [
             (
                 SettingScope::Bucket,

@@ -1,8 +1,9 @@
 //! The operations of S3 Control on a bucket's tags
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_control_TagResource.html>). Terraform's AWS provider uses them.
 //!
-//! They share S3's port and signature. Only they carry `x-amz-account-id`, so an object with the same path stays reachable. The
-//! Host is ignored: SDKs put the account's number where S3 has the bucket.
+//! These operations use the same port and signature as S3. They are recognised by their path together with `x-amz-account-id`,
+//! which S3 requests do not send, so an object with the same path stays reachable. The `Host` is ignored, because SDKs put the
+//! account id where S3 expects the bucket.
 
 use super::error::{ErrorCode, S3Error};
 use super::names::{BucketName, decode_text};
@@ -11,7 +12,7 @@ use super::query::{Query, TAG_KEYS};
 use http::header::ALLOW;
 use http::{HeaderMap, Method};
 
-/// The account that owns the resource.
+/// The header that names the account which owns the resource.
 pub const ACCOUNT_ID: &str = "x-amz-account-id";
 const PATH: &str = "/v20180820/";
 
@@ -21,7 +22,7 @@ pub fn is_control(raw_path: &str, headers: &HeaderMap) -> bool {
     raw_path.starts_with(PATH) && headers.contains_key(ACCOUNT_ID)
 }
 
-/// The operation and the bucket of such a request.
+/// Returns the operation and the bucket of an S3 Control request.
 pub(super) fn route(
     method: &Method,
     raw_path: &str,
@@ -30,6 +31,7 @@ pub(super) fn route(
     let Some(arn) = rest.and_then(|rest| rest.strip_prefix("tags/")) else {
         return Ok((Operation::Unsupported { name: "S3 Control" }, None));
     };
+
     let operation = match method.as_str() {
         "GET" => Operation::ListTagsForResource,
         "POST" => Operation::TagResource,
@@ -40,6 +42,7 @@ pub(super) fn route(
             );
         }
     };
+
     let arn = decode_text(arn)?;
     let name = arn.strip_prefix("arn:aws:s3:::").ok_or_else(|| {
         S3Error::invalid_argument(
@@ -64,7 +67,7 @@ pub(super) fn tag_keys(query: &Query) -> Result<Vec<String>, S3Error> {
     Ok(keys)
 }
 
-/// Wraps S3's error document in the element in which SDKs look for S3 Control's errors.
+/// Wraps an S3 error document in `<ErrorResponse>`, which SDKs expect from S3 Control.
 #[must_use]
 pub fn wrap_error(document: &str) -> String {
     document.replacen("<Error>", "<ErrorResponse><Error>", 1) + "</ErrorResponse>"

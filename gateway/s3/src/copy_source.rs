@@ -1,8 +1,8 @@
 //! `x-amz-copy-source`: which object a copy reads
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>).
 //!
-//! The version is split off before the rest is decoded, so an encoded `?` belongs to the key. Parsed once: the
-//! permission check and the read see the same result.
+//! The version id is split off before the rest is percent-decoded, so an encoded `?` belongs to the key. The header is parsed
+//! only once, so the permission check and the read refer to the same object.
 
 use super::error::{ErrorCode, S3Error};
 use super::headers::{MetadataDirective, REDIRECT};
@@ -17,9 +17,9 @@ pub const COPY_SOURCE: &str = "x-amz-copy-source";
 /// The object that a copy reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopySource {
-    /// Its bucket, or the alias of a snapshot.
+    /// The source bucket. It may be an alias: a name under which a snapshot is read like a bucket.
     pub bucket: BucketName,
-    /// Its key.
+    /// The source key.
     pub key: ObjectKey,
     /// The version asked for, if any.
     pub version: Option<VersionId>,
@@ -40,12 +40,14 @@ impl CopySource {
             }
             None => (value, None),
         };
+
         // Any other raw `?` starts a query that S3 does not support here; treating it as part of the key would be a guess.
         if path.contains('?') {
             return Err(refuse("Invalid copy source query string"));
         }
-        // Tools encode the whole value, slashes too, so the split into bucket and key comes after the decoding.
-        // A `+` is a space, as in a query; in the path of a request it is a plus.
+
+        // Some tools encode the slashes too, so decode the value before splitting it into bucket and key. Here `+` means a space,
+        // as in a query string and unlike in a request's path.
         let decoded = names::percent_decode(&path.replace('+', " "))
             .ok()
             .and_then(|bytes| String::from_utf8(bytes).ok())
@@ -57,6 +59,7 @@ impl CopySource {
         if key.is_empty() || key.contains('\0') {
             return Err(refuse("Invalid copy source object key"));
         }
+
         Ok(Self {
             bucket: BucketName::parse_addressed(bucket)
                 .map_err(|_| refuse("Invalid copy source bucket name"))?,

@@ -1,7 +1,7 @@
 //! Cross-origin resource sharing: which web pages may have a browser send requests to a bucket, and read the answers
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/cors.html>).
 //!
-//! Pure. Promises: no origin is allowed without a rule for it; a rule for all origins allows no credentials.
+//! An origin is allowed only if a rule matches it. A rule for all origins (`*`) never allows credentials.
 
 use super::error::{ErrorCode, S3Error};
 use http::header::{
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// The rules of a bucket, as set by PutBucketCors. Stored in the bucket's record, so adding a field requires a new stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cors {
-    /// In document order; the first match wins.
+    /// The rules in the order of the document. The first that matches applies.
     pub rules: Vec<CorsRule>,
 }
 
@@ -24,11 +24,11 @@ pub struct Cors {
 pub struct CorsRule {
     /// A human-readable name.
     pub id: Option<String>,
-    /// Origins, each with one `*` at most.
+    /// The allowed origins. Each may contain one `*`.
     pub origins: Vec<String>,
-    /// Methods, in upper case.
+    /// The allowed methods, in upper case.
     pub methods: Vec<String>,
-    /// Request headers, each with one `*` at most.
+    /// The allowed request headers. Each may contain one `*`.
     pub headers: Vec<String>,
     /// Response headers that a page may read.
     pub exposed: Vec<String>,
@@ -36,20 +36,21 @@ pub struct CorsRule {
     pub max_age_s: Option<u32>,
 }
 
-/// What a browser says of the page that makes a request.
+/// The origin, method and headers of a browser's cross-origin request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorsRequest {
     origin: String,
     method: String,
-    /// In lower case.
+    /// The names in `Access-Control-Request-Headers`, in lower case.
     headers: Vec<String>,
 }
 
-/// No page needs more request headers. Each one is compared with every allowed header.
+/// The maximum number of headers that a preflight may ask for. No page needs more, and the limit bounds the cost of comparing
+/// each with every allowed header.
 const HEADERS_ASKED_MAX: usize = 100;
 
 impl CorsRequest {
-    /// `None` if the request is not cross-origin.
+    /// Reads a request's CORS headers. Returns `None` if it has no `Origin`.
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap) -> Option<Self> {
         let method = text(headers, &ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(method.as_str());
@@ -72,7 +73,7 @@ impl CorsRequest {
         &self.origin
     }
 
-    /// Rules that allow just this request, and let its page read every header of `answer`.
+    /// Builds rules that allow this request's origin and method, and expose every response header in `answer`.
     #[must_use]
     pub fn own_rules(&self, answer: &HeaderMap) -> Cors {
         let rule = CorsRule {
@@ -85,7 +86,7 @@ impl CorsRequest {
         Cors { rules: vec![rule] }
     }
 
-    /// Reads a preflight: the question whether a request may follow.
+    /// Parses a preflight: the OPTIONS request by which a browser asks whether it may send the real request.
     ///
     /// # Errors
     /// `BadRequest` if a required header is missing.
@@ -127,7 +128,7 @@ impl Cors {
         Ok(())
     }
 
-    /// Tells a browser whether the page may read the answer.
+    /// Adds the CORS headers that tell a browser whether the page may read the response.
     pub fn tell(&self, asked: &CorsRequest, answer: &mut HeaderMap) {
         if let Some((rule, origin)) = self.find(asked) {
             rule.tell(asked, origin, answer);
@@ -135,7 +136,7 @@ impl Cors {
         put_vary(answer);
     }
 
-    /// The first rule that allows it, with the origin that it names.
+    /// Returns the first rule that allows the request, and the origin pattern that matched.
     fn find(&self, asked: &CorsRequest) -> Option<(&CorsRule, &str)> {
         self.rules
             .iter()
@@ -143,7 +144,7 @@ impl Cors {
     }
 }
 
-/// Keeps caches from serving one page the answer meant for another.
+/// Sets `Vary`, so that a cache does not serve one origin's response to another.
 pub fn put_vary(answer: &mut HeaderMap) {
     let value = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
     answer.insert(VARY, HeaderValue::from_static(value));
@@ -265,6 +266,7 @@ mod tests {
             assert_eq!(answer[name], value, "{name}");
         }
         assert!(answer[VARY].to_str().unwrap().starts_with("Origin"));
+
         for refused in [
             asked("https://a.test", "DELETE", ""),
             asked("https://a.test", "PUT", "x-other"),

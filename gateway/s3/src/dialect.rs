@@ -1,7 +1,7 @@
-//! The two dialects of S3. A request's dialect is decided once, when it arrives.
+//! The two dialects of the S3 API: Amazon's and MinIO's. A request's dialect is decided once, when it arrives.
 //!
-//! Promises: it affects only how documents are read and written. Any client can claim any dialect, so rights and the names of
-//! objects never depend on it.
+//! The dialect affects only how documents are read and written. Any client can claim any dialect, so permissions and object names
+//! never depend on it.
 
 use http::HeaderMap;
 use http::header::USER_AGENT;
@@ -9,14 +9,15 @@ use http::header::USER_AGENT;
 /// Whose conventions a client or a notification rule follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Amazon S3's.
+    /// The conventions of Amazon S3.
     Aws,
-    /// MinIO's.
+    /// The conventions of MinIO.
     Minio,
 }
 
 impl Dialect {
-    /// The dialect of a request. `mc` and all of MinIO's SDKs begin their name alike, the older ones as `Minio`.
+    /// Detects a request's dialect from its `User-Agent`. That of `mc` and MinIO's SDKs starts with `MinIO (`, or `Minio (` in
+    /// older versions.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
         const START: &[u8] = b"MinIO (";

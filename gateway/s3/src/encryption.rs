@@ -39,7 +39,7 @@ const SOURCE_CUSTOMER: [&str; 3] = [
 /// The longest key id, as in AWS KMS.
 const KEY_ID_BYTES_MAX: usize = 2048;
 
-/// Whose key wraps an object's key. The order of the variants is on disk.
+/// Selects the server-held key that encrypts an object's data key. The variants are stored by position, so do not reorder them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SseAlgorithm {
     /// SSE-S3: the master key.
@@ -50,7 +50,7 @@ pub enum SseAlgorithm {
 }
 
 impl SseAlgorithm {
-    /// S3's name for it.
+    /// Returns the algorithm's name in S3's headers and documents.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -73,12 +73,13 @@ impl SseAlgorithm {
     }
 }
 
-/// Encryption with a key that the server holds: SSE-S3 or SSE-KMS. Its layout is on disk.
+/// Encryption with a key that the server holds: SSE-S3 or SSE-KMS. This struct is stored, so changing its fields changes the disk
+/// format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagedEncryption {
-    /// Which of the two.
+    /// Whether this is SSE-S3 or SSE-KMS.
     pub algorithm: SseAlgorithm,
-    /// The KMS key, as the client spelled it; `None`: the master key.
+    /// The id of the KMS key, exactly as the client sent it. If it is `None`, the master key is used.
     pub key_id: Option<String>,
     /// The KMS encryption context: a JSON object in base64.
     pub context: Option<String>,
@@ -121,6 +122,7 @@ impl ManagedEncryption {
             .transpose();
         let bucket_key =
             bucket_key.map_err(|_| invalid("The value must be true or false.", BUCKET_KEY))?;
+
         if algorithm != Some(SseAlgorithm::Kms) && key_id.or(context).is_some() {
             return Err(invalid(
                 "Server Side Encryption with AWS KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms",
@@ -136,6 +138,7 @@ impl ManagedEncryption {
                 )
             })?;
         }
+
         let Some(algorithm) = algorithm else {
             return Ok(None);
         };
@@ -146,7 +149,8 @@ impl ManagedEncryption {
         }))
     }
 
-    /// The headers that describe it in a response. Only the request that sets a context is shown it.
+    /// Returns the response headers that describe this encryption. The encryption context is included only for operations that
+    /// set it, such as PutObject.
     pub fn response_headers(
         &self,
         operation: Operation,
@@ -166,7 +170,7 @@ impl ManagedEncryption {
     }
 }
 
-/// As an operator writes it: `AES256`, `aws:kms` or `aws:kms:KEY`.
+/// Parses the notation that operators use: `AES256`, `aws:kms` or `aws:kms:KEY`.
 impl FromStr for ManagedEncryption {
     type Err = &'static str;
 
@@ -179,7 +183,7 @@ impl FromStr for ManagedEncryption {
     }
 }
 
-/// The key of SSE-C.
+/// An encryption key that the client sends with each request (SSE-C).
 #[derive(Clone, PartialEq, Eq)]
 pub struct CustomerKey(Zeroizing<[u8; 32]>);
 
@@ -196,7 +200,7 @@ impl CustomerKey {
         &self.0
     }
 
-    /// The headers that confirm it in a response.
+    /// Returns the response headers that confirm which key was used: the algorithm and the key's MD5.
     #[must_use]
     pub fn response_headers(&self) -> [(&'static str, String); 2] {
         let [algorithm, _, md5] = CUSTOMER;
@@ -219,6 +223,7 @@ impl CustomerKey {
             );
             Err(invalid(message, SSE_HEADER))
         };
+
         let [algorithm, key, md5] = names.map(|name| single_value(headers, name));
         let (key, md5) = match (algorithm?, key?, md5?) {
             (None, None, None) => return Ok(None),
@@ -228,6 +233,7 @@ impl CustomerKey {
             (Some("AES256"), Some(key), Some(md5)) => (key, md5),
             _ => return Err(ErrorCode::InvalidEncryptionAlgorithmError.into()),
         };
+
         let bytes = Zeroizing::new(BASE64.decode(key).unwrap_or_default());
         let key = <[u8; 32]>::try_from(bytes.as_slice())
             .map(Self::new)
@@ -257,9 +263,9 @@ impl fmt::Debug for CustomerKey {
 /// bucket's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncryptionRequest {
-    /// SSE-S3 or SSE-KMS, for what it writes.
+    /// The SSE-S3 or SSE-KMS encryption for the object that the request writes.
     pub managed: Option<ManagedEncryption>,
-    /// The SSE-C key of the object or upload that it names.
+    /// The SSE-C key of the object or upload that the request addresses.
     pub customer: Option<CustomerKey>,
     /// The SSE-C key of a copy's source.
     pub source: Option<CustomerKey>,
@@ -277,9 +283,11 @@ impl EncryptionRequest {
         {
             return Ok(Self::default());
         }
+
         let managed = ManagedEncryption::from_headers(headers)?;
         let customer = CustomerKey::from_headers(headers, CUSTOMER)?;
         let source = CustomerKey::from_headers(headers, SOURCE_CUSTOMER)?;
+
         let writes = operation.describes_object()
             || matches!(
                 operation,
@@ -295,6 +303,7 @@ impl EncryptionRequest {
                 | Operation::GetPart
                 | Operation::ListParts
         );
+
         if managed.is_some() && !writes {
             return Err(invalid(
                 "x-amz-server-side-encryption header is not supported for this operation.",
@@ -307,7 +316,8 @@ impl EncryptionRequest {
                 SSE_HEADER,
             ));
         }
-        // Some clients send their key with every request.
+
+        // Some clients send their SSE-C key with every request, so ignore it where the operation has no use for it.
         Ok(Self {
             managed,
             customer: customer.filter(|_| writes || reads),
@@ -315,7 +325,7 @@ impl EncryptionRequest {
         })
     }
 
-    /// Refuses a customer's key that has travelled in the clear.
+    /// Refuses a request that sent an SSE-C key without TLS.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -330,10 +340,11 @@ impl EncryptionRequest {
     }
 }
 
-/// What PutBucketEncryption sets. Its layout is on disk.
+/// A bucket's encryption setting, from PutBucketEncryption. This struct is stored, so changing its fields changes the disk
+/// format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketEncryption {
-    /// The encryption of new objects whose request names none.
+    /// The encryption for new objects whose request does not choose one.
     pub default: Option<ManagedEncryption>,
     /// Whether SSE-KMS objects report an S3 Bucket Key, unless their request says otherwise.
     pub bucket_key: bool,
@@ -392,10 +403,12 @@ mod tests {
             (CUSTOMER[2], &*digest),
         );
         let (s3, kms) = ((SSE_HEADER, "AES256"), (SSE_HEADER, "aws:kms"));
+
         let valid = parse(Operation::PutObject, &[algorithm, key, md5]).unwrap();
         assert_eq!(valid.customer, Some(CustomerKey::new([7; 32])));
         assert!(!format!("{valid:?}").contains('7'));
         assert!(valid.check_transport(true).is_ok() && valid.check_transport(false).is_err());
+
         for lines in [
             &[algorithm, key][..],
             &[algorithm, md5],

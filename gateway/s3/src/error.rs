@@ -11,16 +11,16 @@ use std::fmt;
 
 pub use super::error_code::ErrorCode;
 
-/// An answer to a request that S3 refuses. Only this type knows HTTP status and XML.
+/// An S3 error response. No other error type deals with HTTP statuses or XML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct S3Error {
-    /// Which of S3's codes.
+    /// The S3 error code, which also determines the HTTP status.
     pub code: ErrorCode,
     /// The human-readable message.
     pub message: Cow<'static, str>,
-    /// Further elements inside `<Error>`, name and text, in order (`Region`, `HeadersNotSigned`, …).
+    /// Additional elements inside `<Error>`, such as `Region`, as pairs of name and text. They are written in this order.
     pub extra: Vec<(&'static str, String)>,
-    /// Headers that HTTP requires with the status.
+    /// Additional response headers, such as the `Allow` that HTTP requires with a 405.
     pub headers: Vec<(HeaderName, String)>,
 }
 
@@ -63,7 +63,7 @@ impl S3Error {
         Self::with_message(ErrorCode::SlowDown, format!("Please try again: {cause}."))
     }
 
-    /// The error of a request that has started over too often.
+    /// Returns the error for a request that gave up because concurrent changes made it start over too often.
     pub fn kept_changing() -> Self {
         Self::slow_down("the bucket or the object kept changing")
     }
@@ -82,7 +82,7 @@ impl S3Error {
         self
     }
 
-    /// `InvalidArgument` as S3 words it, naming the argument and what was sent for it.
+    /// Returns an `InvalidArgument` error that includes the argument's name and value, as S3 does.
     #[must_use]
     pub fn invalid_argument(
         message: impl Into<Cow<'static, str>>,
@@ -106,7 +106,7 @@ impl S3Error {
         !matches!(self.code, ErrorCode::NotModified)
     }
 
-    /// The error document. `resource` is the path that was asked for, as text.
+    /// Returns the error as an XML document. `resource` is the request's path.
     #[must_use]
     pub fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> String {
         let mut xml = String::with_capacity(256 + resource.len());

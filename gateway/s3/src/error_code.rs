@@ -1,7 +1,7 @@
-//! The table of S3's error codes: each with its HTTP status and S3's own sentence.
+//! The table of S3's error codes: each with its HTTP status and S3's default message.
 //!
-//! Codes and sentences are those of <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>; where that page and
-//! the service differ, the service wins. Codes for features that Ringfort lacks are omitted.
+//! The codes and messages come from <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>. Where Amazon S3
+//! behaves differently from that page, the table follows the behaviour. Codes for features that Ringfort lacks are omitted.
 
 macro_rules! error_codes {
     ($($code:ident $(($text:literal))? $status:literal $message:literal;)+) => {
@@ -28,7 +28,7 @@ macro_rules! error_codes {
                 match self { $(Self::$code => $status,)+ }
             }
 
-            /// S3's standard sentence for the code.
+            /// Returns S3's default message for the code.
             #[must_use]
             pub const fn message(self) -> &'static str {
                 match self { $(Self::$code => $message,)+ }

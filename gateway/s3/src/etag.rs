@@ -1,8 +1,8 @@
 //! Entity tags: how S3 makes them, quotes them, and reads them back in conditions.
 //!
-//! A tag is the MD5 of the body in hex, or for a multipart object the MD5 of the parts' MD5s followed by `-N`
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). Stored and compared without quotes. What a match means is
-//! decided in `condition`.
+//! An ETag is the MD5 of the body, in hex. For a multipart object, it is the MD5 of the parts' MD5s, followed by `-` and the
+//! number of parts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). ETags are stored and compared without
+//! quotes. The `condition` module decides how a match affects a request.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use std::fmt;
 pub struct ETag(String);
 
 impl ETag {
-    /// The tag of a body stored in one piece.
+    /// Returns the ETag of a part, or of an object that was not uploaded in parts.
     #[must_use]
     pub fn from_md5(md5: [u8; 16]) -> Self {
         Self(hex::encode(md5))
@@ -25,7 +25,7 @@ impl ETag {
         Self(format!("{}-{}", hex::encode(md5.finish()), part_md5s.len()))
     }
 
-    /// A tag as it was stored, or as a client wrote it in a document: quotes around it are dropped.
+    /// Creates an ETag from stored text or from a client's XML. Removes surrounding white space and quotes.
     #[must_use]
     pub fn from_text(text: &str) -> Self {
         Self(unquote(text.trim()).to_owned())
@@ -43,7 +43,7 @@ impl ETag {
         ["\"", self.as_str(), "\""].concat()
     }
 
-    /// The MD5 of a body stored in one piece, or of a part; `None` for every other tag.
+    /// Decodes the ETag as an MD5. Returns `None` unless it is 32 hex digits, so also for the ETag of a multipart object.
     #[must_use]
     pub fn to_md5(&self) -> Option<[u8; 16]> {
         let mut md5 = [0; 16];
@@ -58,19 +58,19 @@ impl fmt::Display for ETag {
     }
 }
 
-/// What `If-Match` and `If-None-Match` name (RFC 9110, 13.1). S3 also accepts a tag without quotes.
+/// The value of an `If-Match` or `If-None-Match` header (RFC 9110, 13.1). S3 also accepts a tag without quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ETagMatch {
     /// `*`: any object that exists.
     Any,
-    /// One of these.
+    /// An object with any of these ETags.
     OneOf(Vec<NamedTag>),
 }
 
-/// One tag of a list.
+/// One ETag in an `If-Match` or `If-None-Match` list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedTag {
-    /// It had a `W/` prefix, so it cannot match strongly.
+    /// Whether the ETag had the prefix `W/`. A weak ETag never matches in a strong comparison.
     pub is_weak: bool,
     /// The tag.
     pub tag: ETag,
@@ -94,7 +94,7 @@ impl ETagMatch {
         Self::OneOf(tags)
     }
 
-    /// Strong comparison, as `If-Match` requires.
+    /// Returns whether `current` matches, ignoring weak ETags (`W/"..."`). `If-Match` uses this comparison.
     #[must_use]
     pub fn matches_strongly(&self, current: &ETag) -> bool {
         match self {
@@ -103,7 +103,7 @@ impl ETagMatch {
         }
     }
 
-    /// Weak comparison, as `If-None-Match` requires.
+    /// Returns whether `current` matches, counting weak ETags (`W/"..."`) too. `If-None-Match` uses this comparison.
     #[must_use]
     pub fn matches_weakly(&self, current: &ETag) -> bool {
         match self {

@@ -26,7 +26,7 @@ const SENT: [&str; 17] = [
     "s3:ObjectRestore:Delete",
 ];
 
-/// The names that MinIO has in place of AWS's.
+/// The events that MinIO names differently, as pairs of AWS's name and MinIO's name.
 #[rustfmt::skip]
 const MINIO_NAMES: [(&str, &str); 7] = [
     ("s3:LifecycleExpiration:Delete", "s3:ObjectRemoved:Delete"),
@@ -38,7 +38,7 @@ const MINIO_NAMES: [(&str, &str); 7] = [
     ("s3:ObjectLegalHold:Put", "s3:ObjectCreated:PutLegalHold"),
 ];
 
-/// Names that S3 or MinIO knows, and that no event here has.
+/// The events that S3 or MinIO define, but Ringfort never sends.
 const NEVER_SENT: [&str; 21] = [
     "s3:ReducedRedundancyLostObject",
     "s3:IntelligentTiering",
@@ -108,7 +108,7 @@ fn name_of(kind: EventKind, cause: Cause) -> &'static str {
 pub struct EventPattern(String);
 
 impl EventPattern {
-    /// `None` unless S3 or MinIO knows the name or the family.
+    /// Parses a pattern. Returns `None` unless it is an event name or family that S3 or MinIO defines.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let pattern = Self(text.to_owned());
@@ -123,7 +123,7 @@ impl EventPattern {
         &self.0
     }
 
-    /// Whether it selects events with this name.
+    /// Returns whether the pattern matches the event name.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match self.0.strip_suffix('*') {
@@ -132,14 +132,14 @@ impl EventPattern {
         }
     }
 
-    /// Whether it selects any event that Ringfort sends. Reads, for example, have none.
+    /// Returns whether the pattern matches any event that Ringfort sends. For example, Ringfort sends no events for reads.
     #[must_use]
     pub fn is_ever_sent(&self, dialect: Dialect) -> bool {
         let mut names = SENT.iter().flat_map(|name| names_in(dialect, name));
         names.any(|name| self.matches(name))
     }
 
-    /// Whether Ringfort sends an event that both select.
+    /// Returns whether both patterns match some event that Ringfort sends.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         SENT.iter()

@@ -10,7 +10,8 @@ pub fn expiration_text(fate: ScheduledExpiry<'_>) -> String {
     format!(r#"expiry-date="{date}", rule-id="{}""#, rule_id_text(fate))
 }
 
-/// The rule's id. Only characters that a header cannot hold are encoded: S3 leaves spaces as they are.
+/// Returns the rule's id for use in a header. Only quotes and characters that a header cannot hold are percent-encoded. As in S3,
+/// spaces are not.
 pub fn rule_id_text(fate: ScheduledExpiry<'_>) -> String {
     const QUOTES: AsciiSet = CONTROLS.add(b'"');
     utf8_percent_encode(&fate.rule.id, &QUOTES).to_string()

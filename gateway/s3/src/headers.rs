@@ -1,20 +1,20 @@
 //! The headers that S3 keeps with an object: what is stored, what a request may override, and how they are returned.
 //!
-//! A stored value is the header's bytes, each as the character of the same number (U+0000 to U+00FF): UTF-8 and Latin-1
-//! both come back exactly as they were sent, RFC 2047 words included. Promises: no stored value and no override ever
-//! makes a new header line.
+//! To store a header's value as a string, each byte becomes the character with the same number (U+0000 to U+00FF). So UTF-8,
+//! Latin-1 and RFC 2047 encoded words all come back exactly as they were sent. Neither a stored value nor an override can inject
+//! a line break into a response.
 
 use super::error::{ErrorCode, S3Error};
 use super::query::Query;
 use http::header::{HeaderName, HeaderValue};
 use http::{HeaderMap, header};
 
-/// What S3 answers for an object that was stored without a type.
+/// The `Content-Type` of an object that was uploaded without one.
 pub const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
-/// Names (without `x-amz-meta-`) and values together
+/// The maximum size of an object's user metadata: the sum of all names, without `x-amz-meta-`, and all values
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/UsingMetadata.html>).
 pub const METADATA_BYTES_MAX: usize = 2 * 1024;
-/// The header section of a request; S3's own limit.
+/// S3's limit on the total size of a request's headers.
 pub const SECTION_BYTES_MAX: usize = 8 * 1024;
 /// The prefix of user metadata.
 pub const METADATA_PREFIX: &str = "x-amz-meta-";
@@ -29,22 +29,22 @@ pub const STORED: [&str; 6] = [
     "expires",
 ];
 
-/// Where a website sends the visitors of an object
+/// The header that makes a bucket's website redirect the visitors of an object
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/how-to-page-redirect.html>).
 pub const REDIRECT: &str = "x-amz-website-redirect-location";
 
-/// What a request asks to be stored with the object.
+/// The headers of a request that are stored with the object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectHeaders {
-    /// Standard headers: lower-case name and value, in the order of [`STORED`]; `content-type` is always there. Then
-    /// [`REDIRECT`], if any.
+    /// The standard headers, as lower-case name and value. They are in the order of [`STORED`], followed by [`REDIRECT`] if it is
+    /// set. `content-type` is always present.
     pub headers: Vec<(String, String)>,
     /// User metadata: lower-case name without its prefix, and value; sorted, each name once.
     pub metadata: Vec<(String, String)>,
 }
 
 impl ObjectHeaders {
-    /// Reads them from a PUT, a CreateMultipartUpload, or a copy that replaces metadata.
+    /// Collects the headers to store from a PutObject, a CreateMultipartUpload, or a copy that replaces the metadata.
     pub fn from_request(headers: &HeaderMap) -> Result<Self, S3Error> {
         let standard = standard_headers(headers).into_iter();
         Ok(Self {
@@ -53,7 +53,8 @@ impl ObjectHeaders {
         })
     }
 
-    /// The headers of a copy that keeps its source's. The website redirect is not copied; the request can set it again.
+    /// Turns the headers of a source object into those of its copy. The website redirect is not copied, but `request` may set a
+    /// new one.
     #[must_use]
     pub fn copied(mut self, request: &HeaderMap) -> Self {
         self.headers.retain(|(name, _)| name != REDIRECT);
@@ -66,7 +67,8 @@ fn redirect(headers: &HeaderMap) -> Option<(String, String)> {
     redirect_location(headers).map(|location| (REDIRECT.to_owned(), location))
 }
 
-/// The website redirect. A value from a query or a form may end in spaces, which no header would carry to a browser.
+/// Returns the request's website redirect, trimmed. A value that came from a query or a form may end in spaces, which a response
+/// header cannot carry.
 pub(super) fn redirect_location(headers: &HeaderMap) -> Option<String> {
     Some(text_of(headers.get(REDIRECT)?.as_bytes().trim_ascii()))
 }
@@ -90,8 +92,8 @@ fn standard_headers(headers: &HeaderMap) -> Vec<(String, String)> {
     stored
 }
 
-/// `aws-chunked` describes the request's body, not the object's bytes
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>).
+/// Removes `aws-chunked` from a `Content-Encoding`, because it describes how the request was sent and not the object
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>). Returns `None` if that was the only coding.
 fn without_aws_chunked(value: &str) -> Option<String> {
     if !value
         .split(',')
@@ -126,6 +128,7 @@ fn user_metadata(headers: &HeaderMap) -> Result<Vec<(String, String)>, S3Error> 
         size_bytes += short.len() + value.chars().count();
         metadata.push((short.to_owned(), value));
     }
+
     if size_bytes > METADATA_BYTES_MAX {
         return Err(S3Error::new(ErrorCode::MetadataTooLarge)
             .with_extra("Size", size_bytes.to_string())
@@ -135,7 +138,7 @@ fn user_metadata(headers: &HeaderMap) -> Result<Vec<(String, String)>, S3Error> 
     Ok(metadata)
 }
 
-/// The header's value as text; several lines of one name are one list (RFC 9110, 5.3), joined as S3 joins them.
+/// Returns a header's value as text. Repeated lines form one list (RFC 9110, 5.3), and are joined with commas as in S3.
 fn joined(headers: &HeaderMap, name: &str) -> Option<String> {
     let mut values = headers.get_all(name).iter();
     let mut text: String = text_of(values.next()?.as_bytes());
@@ -189,7 +192,7 @@ impl MetadataDirective {
     }
 }
 
-/// The `response-*` parameters of a GET or HEAD
+/// The `response-*` query parameters of a GET or HEAD, which override headers of the response
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResponseOverrides {
@@ -197,7 +200,7 @@ pub struct ResponseOverrides {
 }
 
 impl ResponseOverrides {
-    /// Reads them. A control character is refused: it could end the header line.
+    /// Parses the overrides. Refuses control characters, because they could end the header line.
     pub fn from_query(query: &Query) -> Result<Self, S3Error> {
         if !query.iter().any(|(name, _)| name.starts_with("response-")) {
             return Ok(Self::default());
@@ -216,7 +219,7 @@ impl ResponseOverrides {
         Ok(Self { overrides })
     }
 
-    /// Overrides need a signature: otherwise anyone could have a stranger's public object served as a web page.
+    /// Refuses overrides in an anonymous request. Otherwise anyone could have somebody else's public object served as a web page.
     pub fn refuse_if_anonymous(&self, is_anonymous: bool) -> Result<(), S3Error> {
         if is_anonymous && !self.overrides.is_empty() {
             return Err(S3Error::invalid_request(
@@ -234,10 +237,10 @@ impl ResponseOverrides {
     }
 }
 
-/// Writes an object's stored headers and metadata into an answer.
+/// Adds an object's stored headers and metadata to a response.
 ///
-/// A byte that no header may hold (it cannot come from a request, but a disk may hold anything) becomes a space; a name
-/// that no header may have is counted in `x-amz-missing-meta`, as S3 does.
+/// Requests cannot store invalid headers, but data from a disk is not trusted. An invalid byte in a value becomes a space.
+/// Metadata with an invalid name is left out and counted in `x-amz-missing-meta`, as in S3.
 pub fn write_stored(
     headers: &[(String, String)],
     metadata: &[(String, String)],
@@ -258,6 +261,7 @@ pub fn write_stored(
             HeaderValue::from_static(DEFAULT_CONTENT_TYPE),
         );
     }
+
     let mut missing = 0_u32;
     for (name, value) in metadata {
         match HeaderName::from_bytes([METADATA_PREFIX, name].concat().as_bytes()) {
@@ -289,7 +293,8 @@ fn value_of(text: &str) -> HeaderValue {
     HeaderValue::from_bytes(&bytes).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
-/// Refuses a header section above S3's 8 KB, counted as name, value and the four bytes around them.
+/// Refuses a request whose headers exceed S3's limit of 8 KiB. Each header counts with its name, its value, and four bytes for
+/// the colon, space and CRLF.
 pub fn check_section_size(headers: &HeaderMap) -> Result<(), S3Error> {
     let size_bytes: usize = headers
         .iter()
@@ -429,6 +434,7 @@ mod tests {
                 assert_eq!(error.code, ErrorCode::InvalidArgument, "{name} {value}");
             }
         }
+
         let query = Query::parse(
             "response-content-type=text/plain%3B%20a&response-expires=x&response-foo=y",
         )

@@ -1,8 +1,9 @@
-//! The bucket in a request's Host, if a base domain follows it.
+//! Finds the bucket in a request's `Host`. With the base domain `s3.example.com`, the host `photos.s3.example.com` means the
+//! bucket `photos`.
 //!
-//! An unknown Host is no reason to refuse: clients reach a gateway by address, by a proxy's name or through a tunnel, and name
-//! the bucket in the path. But a client that puts the bucket into such a Host would write to the wrong place; if a request shows
-//! signs of that, the error says what to set.
+//! If the host matches no base domain, the bucket is taken from the path, because clients also reach a gateway by IP address, by
+//! a proxy's name or through a tunnel. But a client that did put the bucket into such a host would write to the wrong place. A
+//! request that shows signs of this mistake gets an error that explains what to configure.
 
 use super::error::{ErrorCode, S3Error};
 use super::names::BucketName;
@@ -11,7 +12,8 @@ use http::HeaderMap;
 use http::header::{CONTENT_LENGTH, HOST};
 use std::net::Ipv4Addr;
 
-/// The part of the Host before the longest base domain that it ends with.
+/// Returns the part of `host` before the longest matching base domain, which is the bucket's name. Returns `None` for a
+/// path-style request.
 pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String> {
     let name = name_of(host)?;
     // A Host that is itself a base domain is path style, even if a shorter base domain would make it a bucket.
@@ -29,17 +31,18 @@ pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String
         .min_by_key(String::len)
 }
 
-/// A Host that may begin with a bucket, though no base domain says so.
+/// A `Host` that matches no base domain, but whose first label the client may have meant as a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownHost {
-    /// Its first label.
+    /// The host's first label: `photos` in `photos.example.com`.
     pub label: String,
-    /// The rest: the base domain, if the first label is a bucket.
+    /// The rest of the host: `example.com` in `photos.example.com`.
     pub domain: String,
 }
 
 impl UnknownHost {
-    /// `None` for an address, for a name of one label such as `localhost`, and for a Host that a base domain explains.
+    /// Splits `host` after its first label. Returns `None` if it is an IP address, has only one label like `localhost`, or
+    /// matches a base domain.
     #[must_use]
     pub fn find(host: Option<&str>, base_domains: &[String]) -> Option<Self> {
         let host = host?;
@@ -57,7 +60,7 @@ impl UnknownHost {
         })
     }
 
-    /// Advice for the reader of the error.
+    /// Returns advice for an error message: configure the base domain, or switch the client to path style.
     #[must_use]
     pub fn advice(&self) -> String {
         let Self { label, domain } = self;
@@ -67,7 +70,8 @@ impl UnknownHost {
         )
     }
 
-    /// The same error with the advice appended: the path's first segment may not be a bucket name.
+    /// Appends the advice to an error about the bucket. The path's first segment was taken as the bucket, but the client may have
+    /// meant it as part of the key.
     #[must_use]
     pub fn explain(&self, error: S3Error) -> S3Error {
         S3Error {
@@ -76,7 +80,8 @@ impl UnknownHost {
         }
     }
 
-    /// The error for a request that, read in path style, makes no sense or is not what the client meant.
+    /// Returns `error`, or else `InvalidRequest`, with the advice as its message. This is for requests that only make sense if
+    /// the host contains the bucket.
     pub(super) fn refuse(&self, error: Option<S3Error>) -> S3Error {
         let error = error.unwrap_or_else(|| ErrorCode::InvalidRequest.into());
         S3Error {
@@ -86,11 +91,9 @@ impl UnknownHost {
     }
 }
 
-/// What the client addressed: its Host and a path, path style or virtual-host style. `is_secure` is set if the connection uses
-/// TLS.
+/// Builds the URL of `path` on the host that the client addressed. `is_secure` says whether the connection uses TLS.
 ///
-/// Only the client reads this, so a claim by a proxy (or the client) that TLS was used can be trusted: a false one deceives
-/// nobody else.
+/// `X-Forwarded-Proto` is believed whoever sent it. Only the client sees the URL, so a false value deceives nobody else.
 #[must_use]
 pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -102,7 +105,8 @@ pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
     format!("{scheme}://{}{path}", text("host").unwrap_or(""))
 }
 
-/// The address of an object whose bucket the client addressed; `key` is percent-encoded.
+/// Builds an object's URL in the style that the client used: with the bucket in the host or in the path. `key` must be
+/// percent-encoded.
 #[must_use]
 pub fn object_address(
     is_secure: bool,

@@ -16,9 +16,10 @@ pub struct Listen {
     patterns: Vec<EventPattern>,
     prefix: String,
     suffix: String,
-    /// How long the answer may be silent.
+    /// How long the response may be idle before the gateway sends `filler`.
     pub ping: Duration,
-    /// What breaks the silence. Only a client that asks for pings skips a line without records.
+    /// The keep-alive text. A client that asks for pings gets a JSON line without records. Other clients would not skip such a
+    /// line, so they get a space.
     pub filler: &'static str,
 }
 
@@ -34,6 +35,7 @@ impl Listen {
             EventPattern::parse(text)
                 .ok_or_else(|| S3Error::invalid_argument(unknown, EVENTS, text))
         });
+
         let ping_s = match query.get_spoken("ping") {
             None => PING_S,
             Some(text) => text
@@ -44,6 +46,7 @@ impl Listen {
                     S3Error::invalid_argument("The ping must be 1 to 3600 seconds", "ping", text)
                 })?,
         };
+
         Ok(Self {
             patterns: patterns.collect::<Result<_, _>>()?,
             prefix: query.get("prefix").unwrap_or_default().to_owned(),
@@ -59,7 +62,7 @@ impl Listen {
     /// Whether the listener wants this event.
     #[must_use]
     pub fn selects(&self, KeyEvent { key, event }: &KeyEvent) -> bool {
-        // The prefix was authorized as a listing's, so it has no wildcards.
+        // The request was authorized like a listing of this prefix, so the prefix must match literally, without wildcards.
         key.as_str().starts_with(&self.prefix)
             && passes_wildcards("", &self.suffix, key.as_str())
             && self.patterns.iter().any(|it| it.matches(event_name(event)))

@@ -1,4 +1,4 @@
-//! What a request means: its operation, and the headers that say how to perform it. Pure; does not authenticate.
+//! Determines a request's operation and its effective headers. This module does no IO, and does not authenticate.
 
 use super::error::S3Error;
 use super::headers::check_section_size;
@@ -10,12 +10,13 @@ use http::HeaderMap;
 use http::header::HOST;
 use http::request::Parts;
 
-/// A request that can be understood.
+/// A request's operation and its effective headers.
 #[derive(Clone, Debug)]
 pub struct ParsedRequest {
-    /// What is asked for.
+    /// The operation, with its bucket, key and query.
     pub routed: RoutedRequest,
-    /// The headers, plus those in the query and minus empty ones; `None` if they are the same as those sent.
+    /// The effective headers: headers in the query string are added, and empty optional headers are removed. `None` if that
+    /// changes nothing.
     pub headers: Option<HeaderMap>,
 }
 

@@ -1,7 +1,7 @@
 //! The names in a request: buckets, keys, version ids, and their percent-encoding.
 //!
-//! Promises: a name is decoded exactly once and never normalised, so that `a`, `a/`, `a//b`, `/a`, `./a` and `//` are all
-//! different keys; keys from every source (path, copy source, XML) pass [`object_key`]. Existence is checked elsewhere.
+//! A name is decoded exactly once and never normalised, so `a`, `a/`, `a//b`, `/a`, `./a` and `//` are all different keys.
+//! [`object_key`] validates every key, whether it comes from a path, a copy source or XML. Existence is checked elsewhere.
 
 use super::alias::{self, Alias};
 use super::error::{ErrorCode, S3Error};
@@ -23,7 +23,7 @@ const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
 const RESERVED_SUFFIXES: [&str; 4] = ["--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
 impl BucketName {
-    /// The name, or `InvalidBucketName`.
+    /// Validates a bucket's name. Fails with `InvalidBucketName`.
     pub fn parse(text: &str) -> Result<Self, S3Error> {
         if is_bucket_name(text) {
             Ok(Self(text.to_owned()))
@@ -32,7 +32,7 @@ impl BucketName {
         }
     }
 
-    /// The name that a request addresses: a bucket's, or the alias of a snapshot. Otherwise `InvalidBucketName`.
+    /// Like [`Self::parse`], but also accepts an alias: a name under which clients read a snapshot like a bucket.
     pub fn parse_addressed(text: &str) -> Result<Self, S3Error> {
         match Alias::parse(text) {
             Some(_) => Ok(Self(text.to_owned())),
@@ -40,13 +40,13 @@ impl BucketName {
         }
     }
 
-    /// What the name says about a snapshot, if it is an alias.
+    /// Parses the name as the alias of a snapshot. Returns `None` for an ordinary bucket name.
     #[must_use]
     pub fn alias(&self) -> Option<Alias<'_>> {
         Alias::parse(&self.0)
     }
 
-    /// Whether AWS keeps the name for its own features.
+    /// Returns whether AWS reserves the name for its own features.
     #[must_use]
     pub fn is_reserved_by_aws(&self) -> bool {
         RESERVED_PREFIXES.iter().any(|it| self.0.starts_with(it))
@@ -92,7 +92,7 @@ fn is_bucket_name(text: &str) -> bool {
         && !text.ends_with(alias::SUFFIX)
 }
 
-/// Four groups of one to three digits: the form alone counts, `999.999.999.999` is refused as well.
+/// Returns whether the text is four groups of one to three digits. Their values are not checked, so `999.999.999.999` counts too.
 fn is_like_ipv4(text: &str) -> bool {
     let mut groups = 0;
     for group in text.split('.') {
@@ -150,7 +150,7 @@ pub fn decode_text(raw: &str) -> Result<String, S3Error> {
         .ok_or_else(|| S3Error::new(ErrorCode::InvalidURI).with_extra("URI", raw))
 }
 
-/// The bucket in a raw path segment or host label.
+/// Percent-decodes and validates a bucket name from a path segment or a host label.
 pub fn decode_bucket(raw: &str) -> Result<BucketName, S3Error> {
     if !raw.contains('%') {
         return BucketName::parse_addressed(raw);
@@ -158,14 +158,14 @@ pub fn decode_bucket(raw: &str) -> Result<BucketName, S3Error> {
     BucketName::parse_addressed(&decode_text(raw)?)
 }
 
-/// The key in what remains of a raw path after the bucket and its slash.
+/// Percent-decodes and validates a key. `raw` is the part of the path after the bucket and its slash.
 pub fn decode_key(raw: &str) -> Result<ObjectKey, S3Error> {
     object_key(decode_text(raw)?)
 }
 
-/// A decoded text as a key.
+/// Validates decoded text as an object key.
 ///
-/// A NUL is refused: an XML document cannot name such a key, so it could be written and never be deleted in bulk.
+/// Refuses NUL, because XML cannot represent it. Such a key could be written, but never deleted with DeleteObjects.
 pub fn object_key(text: String) -> Result<ObjectKey, S3Error> {
     if text.contains('\0') {
         return Err(S3Error::new(ErrorCode::InvalidURI));
@@ -187,17 +187,18 @@ pub(super) fn invalid_id(message: &'static str, id: &str) -> S3Error {
     S3Error::invalid_argument(message, "versionId", id)
 }
 
-/// What a `versionId` asks for.
+/// A version id as clients see it, for example in the `versionId` parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VersionId {
     /// `null`: the version of an object that was put while versions were not enabled.
     Null,
-    /// 1 to 1,024 visible ASCII characters, because an imported version keeps the id of any other store.
+    /// Any other id. It may be any 1 to 1,024 visible ASCII characters, because imported versions keep the ids that other stores
+    /// gave them.
     Id(String),
 }
 
 impl VersionId {
-    /// Refuses what is not an id in any bucket.
+    /// Parses a version id. This checks only its syntax, not whether the version exists.
     pub fn parse(text: &str) -> Result<Self, S3Error> {
         let refuse = |message| invalid_id(message, text);
         match text {
@@ -261,6 +262,7 @@ mod tests {
                 "{name:?}"
             );
         }
+
         for raw in ["%2e%2e", "%2E%2E%2E", "a%00b", "a%0Ab", "a%20b", "a%2Fb"] {
             assert_eq!(
                 decode_bucket(raw).unwrap_err().code,

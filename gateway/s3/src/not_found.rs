@@ -12,18 +12,19 @@ pub const VERSION_ID: &str = "x-amz-version-id";
 /// The header that says that a version is a delete marker.
 pub const DELETE_MARKER: &str = "x-amz-delete-marker";
 
-/// `NoSuchKey`.
+/// Returns the `NoSuchKey` error for `key`.
 pub fn no_such_key(key: &ObjectKey) -> S3Error {
     S3Error::new(ErrorCode::NoSuchKey).with_extra("Key", key.as_str())
 }
 
-/// `NoSuchUpload`.
+/// Returns the `NoSuchUpload` error, with at most 128 characters of the id.
 pub fn no_such_upload(id: &str) -> S3Error {
     let shown: String = id.chars().take(128).collect();
     S3Error::new(ErrorCode::NoSuchUpload).with_extra("UploadId", shown)
 }
 
-/// The error if a request finds a delete marker. `is_named`: whether it asked for that version.
+/// Returns the error for a request that finds a delete marker instead of an object. `is_named` says whether the request gave the
+/// marker's version id.
 pub fn found_marker(
     operation: Operation,
     key: &ObjectKey,
@@ -43,8 +44,8 @@ pub fn found_marker(
     with_marker_headers(refused, marker)
 }
 
-/// The method of a request for a sub-resource that objects have and delete markers lack. S3 treats GetObjectAcl as a read of the
-/// object itself.
+/// Returns the operation's HTTP method if it addresses something that delete markers lack, such as tags. GetObjectAcl is left
+/// out, because S3 treats it as a read of the object itself.
 const fn sub_resource_method(operation: Operation) -> Option<&'static str> {
     match operation {
         Operation::GetObjectTagging

@@ -8,34 +8,34 @@ use ringfort_types::event::KeyEvent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What the names of the feed's subscriptions for targets begin with.
+/// The first segment in the name of a change-feed subscription that delivers notifications, as in `notify/TARGET`.
 pub const SUBSCRIPTION_KIND: &str = "notify";
 
 /// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new extension.
 ///
-/// Two rules for the same target select the same event only if both have MinIO's ARNs, or are read in its dialect.
+/// Two rules for the same target can match the same event only if both use MinIO-style ARNs, or are evaluated in MinIO's dialect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notifications {
-    /// In the order in which they were set.
+    /// The rules, in the order in which they were set.
     pub rules: Vec<NotificationRule>,
 }
 
 /// Sends some events to one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationRule {
-    /// Unique in the bucket. Events carry it as their `configurationId`.
+    /// The rule's id, which is unique in the bucket. Events carry it as their `configurationId`.
     pub id: String,
-    /// The element that it was written as, which has no other effect.
+    /// The XML element that the client used for this rule. It only affects how the rule is written back.
     pub form: RuleForm,
-    /// The target, as the client has spelled it.
+    /// The target's ARN, exactly as the client sent it.
     pub arn: String,
-    /// Not empty.
+    /// The events to send. The list is never empty.
     pub events: Vec<EventPattern>,
-    /// At most one prefix and one suffix, each with its name as the client has spelled it.
+    /// The key filters, as name and value: at most one `prefix` and one `suffix`. The names keep the client's capitalisation.
     pub filters: Vec<(String, String)>,
 }
 
-/// The kinds of destinations that AWS has. The order of the variants is stored.
+/// The XML elements for AWS's three kinds of notification targets. The variants are stored by position, so do not reorder them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RuleForm {
     /// `TopicConfiguration`.
@@ -53,20 +53,21 @@ impl Notifications {
         self.rules.iter().map(NotificationRule::target).collect()
     }
 
-    /// The feed's subscriptions. A target has one for all of its rules, which keeps a key's events in order.
+    /// Returns the names of the change-feed subscriptions that these rules need. All rules for a target share one subscription,
+    /// which keeps each key's events in order.
     pub fn subscriptions(&self) -> impl Iterator<Item = String> {
         self.targets().into_iter().map(subscription_name)
     }
 }
 
 impl NotificationRule {
-    /// The name of its target.
+    /// Returns the name of the rule's target.
     #[must_use]
     pub fn target(&self) -> &str {
         target_name(&self.arn).unwrap_or_default()
     }
 
-    /// The dialect that its ARN is written in. Its target may set another.
+    /// Returns the dialect, AWS or MinIO, of the rule's ARN. The target's settings may override it.
     #[must_use]
     pub fn dialect(&self) -> Dialect {
         match self.arn.starts_with("arn:minio:") {
@@ -75,7 +76,8 @@ impl NotificationRule {
         }
     }
 
-    /// The name by which it selects an event, if it does.
+    /// Returns the event's name if the rule matches the event. An event can have two names in MinIO's dialect, and this is the
+    /// one that matched.
     #[must_use]
     pub fn select(&self, event: &KeyEvent, dialect: Dialect) -> Option<&'static str> {
         self.select_by(event_name(&event.event), event.key.as_str(), dialect)
@@ -99,7 +101,7 @@ impl NotificationRule {
         passes.then_some(name)
     }
 
-    /// What it has of MinIO's dialect that would select nothing in AWS's.
+    /// Returns an event name or a wildcard filter of this rule that works only in MinIO's dialect, if there is one.
     #[must_use]
     pub fn needs_minio_for(&self) -> Option<&str> {
         let mut events = self.events.iter();
@@ -111,7 +113,7 @@ impl NotificationRule {
         event.map(EventPattern::as_str).or(wildcard)
     }
 
-    /// Whether they differ only in their ids.
+    /// Returns whether the two rules have the same ARN, events and filters.
     #[must_use]
     pub fn repeats(&self, other: &Self) -> bool {
         self.arn == other.arn
@@ -121,7 +123,7 @@ impl NotificationRule {
                 .all(|name| self.filter(name) == other.filter(name))
     }
 
-    /// Whether both could send the same event to the same target.
+    /// Returns whether both rules could send the same event to the same target.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         let both = |name| (self.filter(name), other.filter(name));
@@ -133,7 +135,8 @@ impl NotificationRule {
             && self.events.iter().any(is_shared)
     }
 
-    /// AWS wants a filter's value URL-encoded, and MinIO does not. A rule that was written for either must not go silent.
+    /// Returns whether `test` accepts the value of the filter `name`, either as it is or URL-decoded. AWS expects the value to be
+    /// URL-encoded and MinIO does not, and rules written for either must work.
     fn passes(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
         let value = self.filter(name);
         test(value)
@@ -150,12 +153,13 @@ impl NotificationRule {
     }
 }
 
-/// MinIO joins a prefix and a suffix into one pattern, in which `*` and `?` are wildcards.
+/// Returns whether `key` matches a filter as in MinIO, which joins the prefix and the suffix into one pattern where `*` and `?`
+/// are wildcards.
 pub(crate) fn passes_wildcards(prefix: &str, suffix: &str, key: &str) -> bool {
     matches_wildcards(&format!("{prefix}*{suffix}"), key)
 }
 
-/// The name of a bucket's subscription for a target.
+/// Returns the name of the change-feed subscription that delivers a bucket's events to `target`.
 #[must_use]
 pub fn subscription_name(target: &str) -> String {
     format!("{SUBSCRIPTION_KIND}/{target}")
@@ -182,7 +186,8 @@ pub fn target_name(arn: &str) -> Option<&str> {
         .then_some(name)
 }
 
-/// Longer than any target's name, and short enough for the name of a subscription.
+/// The maximum length of the target name in an ARN. Every real name is shorter, and this length still fits into a subscription's
+/// name.
 const TARGET_NAME_BYTES_MAX: usize = 128;
 
 #[cfg(test)]

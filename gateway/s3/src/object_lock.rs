@@ -7,9 +7,9 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
 use ringfort_types::locks::{DefaultRetention, RetentionPeriod};
 
-/// Creates a bucket with object lock.
+/// The header that enables object lock in CreateBucket.
 pub const BUCKET_LOCK: &str = "x-amz-bucket-object-lock-enabled";
-/// Ends governance early.
+/// The header that asks to bypass retention in governance mode.
 pub const BYPASS: &str = "x-amz-bypass-governance-retention";
 pub const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
 pub const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
@@ -36,7 +36,7 @@ pub const fn mode_name(mode: Mode) -> &'static str {
     }
 }
 
-/// Whether a legal hold of this status is on.
+/// Parses the status of a legal hold: `ON` or `OFF`. Returns `None` for anything else.
 #[must_use]
 pub fn parse_hold(status: &str) -> Option<bool> {
     match status {
@@ -52,7 +52,7 @@ pub const fn hold_name(is_on: bool) -> &'static str {
     if is_on { "ON" } else { "OFF" }
 }
 
-/// Reads a switch: `true` or `false`, in any case. Without the header it is off.
+/// Parses a boolean header, ignoring case. Returns `false` if the header is absent.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -83,6 +83,7 @@ pub fn from_headers(headers: &HeaderMap, now_ms: u64) -> Result<Lock, S3Error> {
     let refused = |why: &'static str, name: &HeaderName| {
         S3Error::invalid_argument(why, name.as_str(), text(name).unwrap_or(""))
     };
+
     let retention = match (text(&MODE), text(&UNTIL)) {
         (None, None) => None,
         (Some(mode), Some(until)) => {
@@ -105,6 +106,7 @@ pub fn from_headers(headers: &HeaderMap, now_ms: u64) -> Result<Lock, S3Error> {
             ));
         }
     };
+
     let legal_hold =
         match text(&LEGAL_HOLD) {
             None => None,
@@ -132,11 +134,11 @@ pub fn check_future(until_ms: u64, now_ms: u64) -> Result<(), S3Error> {
     }
 }
 
-/// What GET and HEAD report about an object's lock.
+/// Adds an object's retention and legal hold to the headers of a GET or HEAD response.
 pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     if let Some(retention) = &lock.retention {
         headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
-        // A date has no characters that a header cannot have.
+        // This cannot fail, because a date is always a valid header value.
         if let Ok(until) = HeaderValue::from_str(&iso8601(retention.until_ms)) {
             headers.insert(UNTIL, until);
         }
@@ -146,7 +148,7 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     }
 }
 
-/// The default retention for a version created at `made_ms` without one of its own.
+/// Computes the retention that a bucket's default gives to a version created at `made_ms`.
 #[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {
@@ -161,7 +163,8 @@ pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     }
 }
 
-/// `AccessDenied`. S3 does not say what holds the version.
+/// Returns the `AccessDenied` error for a protected version. As on S3, the message does not distinguish a legal hold from a
+/// retention.
 #[must_use]
 pub fn refuse_held(held: Held) -> S3Error {
     let why = match held {
@@ -239,7 +242,7 @@ mod tests {
             };
             iso8601(begin(&default, 1_709_208_000_000).until_ms)
         };
-        // Made on the 29th of February: a year later there is none, and a day less would be too short.
+        // The version is created on 29 February. The next year has no such day, and 28 February would be too early.
         assert_eq!(begun(RetentionPeriod::Days(2)), "2024-03-02T12:00:00.000Z");
         assert_eq!(begun(RetentionPeriod::Years(1)), "2025-03-01T12:00:00.000Z");
         assert_eq!(begun(RetentionPeriod::Years(4)), "2028-02-29T12:00:00.000Z");

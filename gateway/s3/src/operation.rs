@@ -9,7 +9,7 @@ use super::settings::Setting;
 
 macro_rules! operations {
     ($($name:ident)+) => {
-        /// What a request asks for.
+        /// The S3 operation that a request asks for.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Operation {
             $(#[doc = concat!("AWS's `", stringify!($name), "`.")] $name,)+
@@ -19,17 +19,18 @@ macro_rules! operations {
             PutSetting(Setting),
             /// Removes a bucket setting.
             DeleteSetting(Setting),
-            /// A request of another Ringfort that replicates into the bucket.
+            /// A request from another Ringfort cluster that replicates into the bucket.
             Replica(ReplicaOperation),
             /// A read of a setting that Ringfort does not support.
             GetConfiguration(&'static Configuration),
-            /// A write of such a setting, which may only restate the current value.
+            /// A write of a setting that Ringfort does not support. It succeeds only if it leaves the feature off.
             PutConfiguration(&'static Configuration),
-            /// A removal of such a setting.
+            /// A removal of a setting that Ringfort does not support.
             DeleteConfiguration(&'static Configuration),
-            /// A feature of S3 that Ringfort does not offer: 501, and never the base operation.
+            /// A feature of S3 that Ringfort does not offer. The request gets a 501, and is never treated as a plain GET, PUT or
+            /// DELETE.
             Unsupported {
-                /// The sub-resource that asks for it, or the operation's name.
+                /// The name of the unsupported sub-resource or operation.
                 name: &'static str,
             },
         }
@@ -174,7 +175,8 @@ impl Operation {
         )
     }
 
-    /// Whether a client adds, changes or removes versions by it, or prepares to.
+    /// Returns whether this is a client operation that adds, changes or removes object versions. Starting a multipart upload and
+    /// uploading a part count too.
     #[must_use]
     pub const fn changes_versions(self) -> bool {
         self.describes_object()
@@ -193,7 +195,7 @@ impl Operation {
             )
     }
 
-    /// Whether the operation names one version of an object, so that it reads `versionId`.
+    /// Returns whether the operation accepts the `versionId` parameter.
     #[must_use]
     pub const fn takes_version(self) -> bool {
         match self {
@@ -244,8 +246,10 @@ impl Operation {
         )
     }
 
-    /// Whether anonymous requests are refused, whatever policies and ACLs say. Parts take space that no listing of objects shows,
-    /// and a copy stores bytes that the client has not sent.
+    /// Returns whether the operation refuses anonymous requests, whatever policies and ACLs allow.
+    ///
+    /// Multipart uploads are included because their parts use space that object listings do not show. Copies are included because
+    /// they let a client fill space without sending the bytes.
     #[must_use]
     pub const fn needs_signature(self) -> bool {
         matches!(
@@ -264,7 +268,7 @@ impl Operation {
         )
     }
 
-    /// Whether the operation reads another object.
+    /// Returns whether the operation copies from a source object.
     #[must_use]
     pub const fn is_copy(self) -> bool {
         matches!(self, Self::CopyObject | Self::UploadPartCopy)
@@ -276,7 +280,8 @@ impl Operation {
         matches!(self, Self::PutObject | Self::UploadPart)
     }
 
-    /// The most bytes of body that the operation reads into memory; 0 where it takes none or streams it.
+    /// Returns the size limit for a request body that the operation reads into memory. Returns 0 if it has no body, or streams
+    /// it.
     #[must_use]
     pub const fn document_bytes_max(self) -> usize {
         match self {

@@ -1,7 +1,7 @@
-//! Where a request comes from: the client's address, and whether it came by TLS. The audit log and policies go by this.
+//! Determines the client's address and whether it used TLS, for policies and the audit log.
 //!
-//! Headers count only if a trusted proxy sent them, for anybody can write them. Each proxy adds the address that it was
-//! called from at the end, so the list is read from there: the client is the first address that is no trusted proxy's.
+//! Anybody can write forwarding headers, so they count only if a trusted proxy sent them. Each proxy appends the address of its
+//! caller. The list is therefore read backwards, and the first address that is not a trusted proxy is the client.
 
 use crate::error::S3Error;
 use http::HeaderMap;
@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Peer {
-    /// `None`: the connection is none of a listener's.
+    /// The peer's address, or `None` if the connection was not accepted by a network listener.
     pub address: Option<SocketAddr>,
     /// `1.2` or `1.3`; `None` without TLS.
     pub tls_version: Option<&'static str>,
@@ -20,7 +20,7 @@ pub struct Peer {
 /// Where a request comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
-    /// The client's address; `None` if a trusted proxy does not tell it.
+    /// The client's address, or `None` if a trusted proxy reported no valid address for it.
     pub address: Option<IpAddr>,
     /// Whether the client speaks TLS, with this server or with a trusted proxy.
     pub is_secure: bool,
@@ -28,19 +28,20 @@ pub struct Origin {
     pub tls_version: Option<&'static str>,
 }
 
-/// What headers say of the client, if anything.
+/// What one kind of forwarding header reports about the client.
 struct Forwarded {
-    /// Without an address where they name somebody else than by one.
+    /// The client's address. `None` if the header names no client. `Some(None)` if it gives no valid IP address, as in
+    /// `for=unknown`.
     client: Option<Option<IpAddr>>,
     is_secure: Option<bool>,
 }
 
 impl Origin {
-    /// Where a request with these headers comes from.
+    /// Determines a request's origin. Forwarding headers count only if `peer` is in a `trusted` network.
     ///
     /// # Errors
-    /// `X-Forwarded-For` and `Forwarded` name different clients. A proxy that writes one of them passes on what a client
-    /// has written into the other, and nobody can tell which is which.
+    /// `InvalidRequest` if `X-Forwarded-For` and `Forwarded` name different clients. A proxy that writes only one of them passes
+    /// the other on from the client, and the gateway cannot tell which one is genuine.
     pub fn of(peer: Peer, headers: &HeaderMap, trusted: &[Network]) -> Result<Self, S3Error> {
         let own = Self::without_headers(peer);
         let is_trusted =
@@ -48,6 +49,7 @@ impl Origin {
         let Some(proxy) = own.address.filter(is_trusted) else {
             return Ok(own);
         };
+
         let told = [
             told_by_x_forwarded(proxy, headers, is_trusted),
             told_by_forwarded(proxy, headers, is_trusted),
@@ -59,6 +61,7 @@ impl Origin {
                 "X-Forwarded-For and Forwarded name different clients. The proxy must remove the one that it does not write.",
             ));
         }
+
         let schemes = told.iter().filter_map(|told| told.is_secure);
         let is_secure = schemes.reduce(|a, b| a && b).unwrap_or(own.is_secure);
         let is_direct = told
@@ -72,7 +75,7 @@ impl Origin {
         })
     }
 
-    /// The other end of the connection itself.
+    /// Returns the connection's peer as the origin, ignoring forwarding headers.
     pub fn without_headers(peer: Peer) -> Self {
         Self {
             address: peer.address.map(|address| address.ip().to_canonical()),
@@ -82,7 +85,8 @@ impl Origin {
     }
 }
 
-/// Whether the request says that it came through a proxy. Anybody can say so, and no right may depend on it.
+/// Returns whether the request has a header that proxies add. Anybody can send those, so permissions must not depend on the
+/// result.
 #[must_use]
 pub fn is_forwarded(headers: &HeaderMap) -> bool {
     let names = [
@@ -96,8 +100,10 @@ pub fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| names.contains(&name.as_str()))
 }
 
-/// `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`. Proxies rarely add to a list of schemes, so it cannot be
-/// matched with the addresses: it has to say `https` throughout.
+/// Reads `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`.
+///
+/// Proxies rarely append to the list of schemes, so schemes cannot be paired with addresses. The request counts as secure only if
+/// every scheme is `https`.
 fn told_by_x_forwarded(
     proxy: IpAddr,
     headers: &HeaderMap,
@@ -114,7 +120,7 @@ fn told_by_x_forwarded(
     }
 }
 
-/// `Forwarded: for=client;proto=https, for="[2001:db8::1]:4711"` (RFC 7239).
+/// Reads the standard header, such as `Forwarded: for=client;proto=https, for="[2001:db8::1]:4711"` (RFC 7239).
 fn told_by_forwarded(
     proxy: IpAddr,
     headers: &HeaderMap,
@@ -123,6 +129,7 @@ fn told_by_forwarded(
     let mut hops = Vec::new();
     let mut schemes = Vec::new();
     let mut names_client = false;
+
     for hop in values(headers, "forwarded") {
         let parameter = |wanted: &str| {
             let mut pairs = split(hop.as_bytes(), b';').filter_map(|pair| pair.split_once('='));
@@ -133,8 +140,9 @@ fn told_by_forwarded(
         hops.push(parameter("for").and_then(read_address));
         schemes.push(parameter("proto").map(|scheme| scheme.eq_ignore_ascii_case("https")));
     }
+
     let place = client_among(proxy, &hops, is_trusted);
-    // `for` is optional: a proxy may name the client in the other header alone.
+    // The `for` parameter is optional, so a proxy may name the client only in `X-Forwarded-For`.
     let defers = !names_client && values(headers, "x-forwarded-for").next().is_some();
     Forwarded {
         client: place.filter(|_| !defers).map(|place| hops[place]),
@@ -142,7 +150,8 @@ fn told_by_forwarded(
     }
 }
 
-/// Which of the addresses is the client's: the last one that no trusted proxy has, or the first of all.
+/// Returns the index of the client in `hops`: the last hop that is not a trusted proxy. If all hops are trusted, the first is the
+/// client.
 fn client_among(
     proxy: IpAddr,
     hops: &[Option<IpAddr>],
@@ -169,8 +178,10 @@ fn values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item 
         .filter(|value| !value.is_empty())
 }
 
-/// Splits where the separator is not between quotation marks. Reads from the end, because a proxy appends to what the client
-/// wrote: no quotation mark or invalid byte of the client's can then change the proxy's part.
+/// Splits `line` at each separator outside quotation marks.
+///
+/// The scan runs backwards, because a proxy appends to what the client wrote. That way, a stray quotation mark or an invalid byte
+/// from the client cannot change how the proxy's part is read.
 fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
     let (mut parts, mut end, mut is_quoted) = (Vec::new(), line.len(), false);
     for (at, byte) in line.iter().enumerate().rev() {
@@ -182,14 +193,14 @@ fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
         }
     }
     parts.push(&line[..end]);
-    // A part that is not text names nobody, but keeps its place.
+    // A part that is not UTF-8 becomes `?`. That is no address, but it still counts as a hop.
     parts
         .into_iter()
         .rev()
         .map(|part| std::str::from_utf8(part).unwrap_or("?"))
 }
 
-/// An address as proxies write it: with or without a port, IPv6 with or without brackets.
+/// Parses an address as proxies write it: with or without a port, IPv6 with or without brackets.
 fn read_address(text: &str) -> Option<IpAddr> {
     let bare = text
         .strip_prefix('[')

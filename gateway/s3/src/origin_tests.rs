@@ -1,4 +1,4 @@
-//! Whose word on a client counts, and what it says.
+//! Tests of which proxies are trusted, and how their forwarding headers are read.
 
 use super::*;
 use crate::error::ErrorCode;
@@ -40,7 +40,7 @@ fn only_a_trusted_proxy_is_believed() {
     let own = of("198.51.100.1", false, &headers).unwrap();
     assert_eq!(own.address, Some("198.51.100.1".parse().unwrap()));
     assert!(!own.is_secure);
-    // A listener for both families shows IPv4 addresses in IPv6's form.
+    // A dual-stack listener reports IPv4 peers as IPv4-mapped IPv6 addresses.
     for proxy in [PROXY, "::ffff:10.0.0.1", "fd00::1"] {
         let told = of(proxy, false, &headers).unwrap();
         assert_eq!(
@@ -56,14 +56,14 @@ fn only_a_trusted_proxy_is_believed() {
 fn the_client_is_the_last_address_that_is_no_trusted_proxys() {
     let client = |list| client(&[("x-forwarded-for", list)]);
     assert_eq!(client("203.0.113.7"), "203.0.113.7");
-    // What stands before it, the client itself may have written.
+    // Entries before the last untrusted address are ignored, because the client may have forged them.
     assert_eq!(client("10.9.9.9, 203.0.113.7"), "203.0.113.7");
     assert_eq!(client("192.0.2.1, 203.0.113.7, 10.0.0.2"), "203.0.113.7");
     assert_eq!(client("10.0.0.9, 10.0.0.2"), "10.0.0.9");
     assert_eq!(client("203.0.113.7:1234, 10.0.0.2"), "203.0.113.7");
     assert_eq!(client("[2001:db8::1]:1234"), "2001:db8::1");
     assert_eq!(client("2001:db8::1"), "2001:db8::1");
-    // Not the proxy's own address: a policy might let that in.
+    // An invalid address must not fall back to the proxy's address, which a policy might allow.
     assert_eq!(client("192.0.2.1, nobody"), "unknown");
     assert_eq!(client(""), PROXY);
 }
@@ -127,7 +127,7 @@ fn headers_that_name_different_clients_are_refused() {
     );
     let refused = both("203.0.113.7", "for=10.0.0.9").unwrap_err();
     assert_eq!(refused.code, ErrorCode::InvalidRequest);
-    // A scheme alone names nobody.
+    // `X-Forwarded-Proto` names no client, so it cannot contradict `Forwarded`.
     let scheme = [
         ("x-forwarded-proto", "https"),
         ("forwarded", "for=203.0.113.7"),

@@ -4,10 +4,10 @@
 use super::error::S3Error;
 use http::HeaderMap;
 
-/// The header that sets it in CreateBucket.
+/// The header that sets the object ownership in CreateBucket.
 pub const OBJECT_OWNERSHIP: &str = "x-amz-object-ownership";
 
-/// What a bucket's ownership controls say.
+/// Who owns the objects in a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ObjectOwnership {
     /// The bucket's owner owns everything, and ACLs are disabled.
@@ -20,7 +20,7 @@ pub enum ObjectOwnership {
 }
 
 impl ObjectOwnership {
-    /// All of them.
+    /// Every ownership setting.
     pub const ALL: [Self; 3] = [
         Self::BucketOwnerEnforced,
         Self::BucketOwnerPreferred,
@@ -43,7 +43,7 @@ impl ObjectOwnership {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
 
-    /// What a request chooses for a new bucket.
+    /// Parses the object ownership that a CreateBucket request chooses, if any.
     ///
     /// # Errors
     /// `InvalidArgument`.

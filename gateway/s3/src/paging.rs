@@ -1,21 +1,22 @@
-//! The parameters of listings: how many, from where, in which encoding.
+//! Parses the parameters of listings: page size, starting point and encoding.
 //!
 //! Every number is checked and capped here; tokens are interpreted by [`super::token`] and the code that issued them.
 
 use super::error::S3Error;
 use super::query::Query;
 
-/// Keys, uploads or parts in one page.
+/// The maximum number of keys, uploads or parts in one page.
 pub const PAGE_MAX: u32 = 1_000;
-/// Buckets in one page of ListBuckets.
+/// The maximum number of buckets in one page of ListBuckets.
 pub const BUCKETS_PAGE_MAX: u32 = 10_000;
 
-/// What a listing selects. As on AWS, policies can tell an empty prefix or delimiter from none.
+/// The prefix, delimiter and page size that a listing asks for. An empty value is kept distinct from an absent one, because
+/// policies can tell them apart, as on AWS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListSelection {
-    /// `prefix`.
+    /// The `prefix` parameter.
     pub prefix: Option<String>,
-    /// `delimiter`.
+    /// The `delimiter` parameter.
     pub delimiter: Option<String>,
     /// `max-keys`, before it is capped.
     pub max_keys: Option<u32>,
@@ -53,19 +54,19 @@ impl ListSelection {
         self.delimiter.as_deref().filter(|text| !text.is_empty())
     }
 
-    /// The keys in one page: at most 1,000, which is also the default.
+    /// Returns the maximum number of keys in a page: `max-keys`, capped at 1,000. The default is 1,000.
     #[must_use]
     pub fn page_size(&self) -> u32 {
         self.max_keys.map_or(PAGE_MAX, |size| size.min(PAGE_MAX))
     }
 }
 
-/// `max-uploads`, at most 1,000, which is also the default.
+/// Parses `max-uploads`, and caps it at 1,000. The default is 1,000.
 pub fn max_uploads(query: &Query) -> Result<u32, S3Error> {
     page_size(query, "max-uploads")
 }
 
-/// `max-parts`, at most 1,000, which is also the default.
+/// Parses `max-parts`, and caps it at 1,000. The default is 1,000.
 pub fn max_parts(query: &Query) -> Result<u32, S3Error> {
     page_size(query, "max-parts")
 }
@@ -74,7 +75,8 @@ fn page_size(query: &Query, name: &'static str) -> Result<u32, S3Error> {
     Ok(number(query, name)?.map_or(PAGE_MAX, |size| size.min(PAGE_MAX)))
 }
 
-/// `max-buckets`, 1 to 10,000. `None` asks for all buckets in one answer, as clients that predate paging expect.
+/// Parses `max-buckets`, which must be 1 to 10,000. Returns `None` if it is absent. All buckets are then listed at once, as
+/// clients that predate paging expect.
 pub fn max_buckets(query: &Query) -> Result<Option<u32>, S3Error> {
     match number(query, "max-buckets")? {
         Some(0) => Err(S3Error::invalid_argument(
@@ -91,13 +93,13 @@ pub fn max_buckets(query: &Query) -> Result<Option<u32>, S3Error> {
     }
 }
 
-/// `part-number-marker`: parts above it are listed. 0 where it is not given.
+/// Parses `part-number-marker`, the part number after which the listing starts. The default is 0.
 pub fn part_number_marker(query: &Query) -> Result<u16, S3Error> {
     let marker = number(query, "part-number-marker")?.unwrap_or(0);
     Ok(u16::try_from(marker).unwrap_or(u16::MAX))
 }
 
-/// `partNumber`: 1 to 10,000.
+/// Parses `partNumber`, which must be 1 to 10,000.
 pub fn part_number(query: &Query) -> Result<Option<u16>, S3Error> {
     let Some(text) = query.get_spoken("partNumber") else {
         return Ok(None);
@@ -125,7 +127,7 @@ pub fn encodes_url(query: &Query) -> Result<bool, S3Error> {
     }
 }
 
-/// `fetch-owner`: only `true` asks for it.
+/// Returns whether `fetch-owner` is `true`. Any other value counts as false.
 #[must_use]
 pub fn fetches_owner(query: &Query) -> bool {
     query
@@ -137,7 +139,7 @@ fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
     let Some(text) = query.get_spoken(name) else {
         return Ok(None);
     };
-    // S3's numbers are 32-bit and signed; a larger one is not within its range.
+    // S3 parses these numbers as signed 32-bit integers, and refuses larger ones.
     match digits(text).filter(|number| i32::try_from(*number).is_ok()) {
         Some(number) => Ok(Some(number)),
         None if text
@@ -158,7 +160,7 @@ fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
     }
 }
 
-/// A plain decimal number; no sign, no blank.
+/// Parses a decimal number without a sign or white space.
 fn digits(text: &str) -> Option<u32> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return None;

@@ -1,8 +1,8 @@
 //! The parts of a request that permissions and policies depend on, parsed once. Authorization, the operation and the audit log all
 //! read the result.
 //!
-//! Promises: a field is set only if the operation acts on it, so a stray header or parameter influences no decision; a header
-//! that has one value is refused if it comes with two.
+//! A field is set only if the operation uses it, so a stray header or parameter cannot influence a decision. A single-valued
+//! header is refused if it is sent twice with different values.
 
 use super::access_list::{CANNED, RequestedAcl, takes_list};
 use super::condition::WriteCondition;
@@ -25,7 +25,7 @@ use http::HeaderMap;
 use ringfort_ring::register::lock::Lock;
 use ringfort_types::labels::Tags;
 
-/// Headers that are not lists. Their parsers read the first line.
+/// Headers that must not be repeated with different values, because their parsers read only the first.
 const SINGLE_VALUED: [&str; 11] = [
     BUCKET_LOCK,
     BYPASS,
@@ -45,19 +45,19 @@ const SINGLE_VALUED: [&str; 11] = [
 pub struct Parameters {
     /// The ACL in the headers.
     pub acl: Option<RequestedAcl>,
-    /// The storage class that it names, which may be `STANDARD`.
+    /// The storage class that the request names, which may be `STANDARD`.
     pub storage_class: Option<&'static str>,
-    /// The tags that it gives an object.
+    /// The tags that the request gives an object.
     pub tags: Tags,
-    /// The retention and the legal hold that it gives an object.
+    /// The retention and the legal hold that the request gives an object.
     pub lock: Lock,
     /// The new object's website redirect.
     pub redirect: Option<String>,
-    /// The encryption that it asks for, and the keys that it carries.
+    /// The requested encryption, and any SSE-C keys.
     pub encryption: EncryptionRequest,
     /// The condition of a write.
     pub condition: WriteCondition,
-    /// Whether it may end a governance retention early.
+    /// Whether the request asks to bypass retention in governance mode.
     pub bypasses_governance: bool,
     /// The object that a copy reads.
     pub copy_source: Option<CopySource>,
@@ -65,7 +65,7 @@ pub struct Parameters {
     pub metadata_directive: Option<MetadataDirective>,
     /// Whether the new object gets the tags of the copy's source.
     pub copies_tags: bool,
-    /// What a listing selects.
+    /// The prefix, delimiter and page size of a listing.
     pub listing: ListSelection,
     /// The object ownership of a new bucket.
     pub ownership: Option<ObjectOwnership>,
@@ -90,6 +90,7 @@ impl Parameters {
         now_ms: u64,
     ) -> Result<Self, S3Error> {
         refuse_contradictions(headers)?;
+
         let (operation, query) = (routed.operation, &routed.query);
         let mut parsed = Self::default();
         match operation {
@@ -116,6 +117,7 @@ impl Parameters {
             Operation::UntagResource => parsed.removed_tags = tag_keys(query)?,
             _ => {}
         }
+
         parsed.encryption = EncryptionRequest::parse(operation, headers)?;
         if takes_list(operation) {
             parsed.acl = RequestedAcl::from_headers(headers)?;
@@ -141,7 +143,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// Whether some are in the operation's document, which must then be read before the request is authorized.
+    /// Returns whether the operation has parameters in its XML body. If so, the body must be read before the request is
+    /// authorized.
     #[must_use]
     pub const fn are_in_document(operation: Operation) -> bool {
         matches!(
@@ -154,7 +157,7 @@ impl Parameters {
         )
     }
 
-    /// Adds those in the document.
+    /// Adds the parameters that are in the request's XML body.
     ///
     /// # Errors
     /// S3's error for an invalid document.

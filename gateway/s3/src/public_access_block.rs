@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What is blocked, whatever policies and access lists say.
+/// The kinds of public access that a bucket blocks, whatever its policy and ACLs allow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
 pub struct PublicAccessBlock {
@@ -18,7 +18,7 @@ pub struct PublicAccessBlock {
 }
 
 impl PublicAccessBlock {
-    /// All four, in the order above.
+    /// Returns the four settings in the order of the struct's fields.
     #[must_use]
     pub const fn all(self) -> [bool; 4] {
         [

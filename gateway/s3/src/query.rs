@@ -4,24 +4,26 @@ use super::error::{ErrorCode, S3Error};
 use super::names;
 use super::sub_resource::is_known;
 
-/// The request URI (path and query) in bytes, as it was sent. Room for a key of 1,024 bytes in its longest encoding
-/// and a presigned signature with a session token.
+/// The maximum length of a request's path and query, before decoding. It leaves room for a fully percent-encoded key of 1,024
+/// bytes, plus a presigned signature with a session token.
 pub const URI_BYTES_MAX: usize = 16 * 1024;
 
-/// Parameters in one query.
+/// The maximum number of parameters in a query.
 pub const PARAMETERS_MAX: usize = 128;
 
-/// The list of tags that UntagResource removes.
+/// The repeatable parameter that names the tags that UntagResource removes.
 pub const TAG_KEYS: &str = "tagKeys";
 
-/// The list of events that a listener wants.
+/// The repeatable parameter that names the events that ListenBucketNotification reports.
 pub const EVENTS: &str = "events";
 
 /// The parameters of Signature Version 2.
 const SIGNATURE_FIELDS: [&str; 3] = ["AWSAccessKeyId", "Expires", "Signature"];
 
-/// The decoded parameters. Only the two lists and names that S3 ignores may occur twice: any other would let two readers see two
-/// different requests.
+/// The decoded parameters of a query.
+///
+/// Only list parameters (`tagKeys` and `events`) and parameters that S3 ignores may be repeated. Otherwise two parts of the
+/// gateway could act on different values of the same parameter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     parameters: Vec<(String, String)>,
@@ -36,7 +38,7 @@ impl Query {
         })
     }
 
-    /// Reads the query of an API in which only `lists` may be repeated.
+    /// Parses the query of an API other than S3. Only the parameters named in `lists` may be repeated.
     pub fn parse_with_lists(raw: &str, lists: &[&str]) -> Result<Self, S3Error> {
         Self::parse_repeating(raw, |name| lists.contains(&name))
     }
@@ -45,6 +47,7 @@ impl Query {
         if raw.len() > URI_BYTES_MAX {
             return Err(ErrorCode::URITooLong.into());
         }
+
         let mut parameters: Vec<(String, String)> = Vec::new();
         for piece in raw.split('&').filter(|piece| !piece.is_empty()) {
             if parameters.len() == PARAMETERS_MAX {
@@ -53,6 +56,7 @@ impl Query {
                     "The request has too many query parameters",
                 ));
             }
+
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let name = decode(name)?;
             if parameters.iter().any(|(known, _)| *known == name) && !may_repeat(&name) {
@@ -101,7 +105,8 @@ fn decode(raw: &str) -> Result<String, S3Error> {
     names::decode_text(&raw.replace('+', "%20"))
 }
 
-/// A broken encoding makes the URI unreadable; bytes that are not text are an invalid argument.
+/// Decodes a parameter's value. Fails with `InvalidURI` for broken percent-encoding, and with `InvalidArgument` if the result is
+/// not UTF-8.
 fn decode_value(name: &str, raw: &str) -> Result<String, S3Error> {
     let spaced = raw.replace('+', "%20");
     match names::percent_decode(&spaced).map(String::from_utf8) {

@@ -1,8 +1,8 @@
-//! Headers in the query. Presigners move them there, so that the URL's holder need not send them, and S3 reads them as headers:
-//! `x-amz-*` (metadata, access list, storage class, encryption, copy source, …), and conditions.
+//! Handles headers that are sent as query parameters. SDKs move `x-amz-*` headers and conditions into a presigned URL, so that
+//! its holder need not send them. S3 treats such parameters as headers.
 //!
-//! Promises: none is ignored, so one that asks for what Ringfort does not offer is refused like the header; a header and a
-//! parameter never contradict each other. The fields of the signature itself are not treated as headers.
+//! A parameter that asks for an unsupported feature is refused, just as the header would be. So is a parameter that contradicts
+//! the header of the same name. The fields of the signature itself are not treated as headers.
 
 use super::checksum::{ChecksumAlgorithm, ChecksumValue, Hasher};
 use super::error::S3Error;
@@ -20,7 +20,7 @@ const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-signature",
     "x-amz-signedheaders",
 ];
-/// Read from the query only for presigned URLs: a header-signed request sends them as headers.
+/// The conditional headers. They are taken from the query only for presigned URLs, because other requests send them as headers.
 pub(crate) const CONDITIONS: [&str; 4] = [
     "if-match",
     "if-modified-since",
@@ -29,7 +29,7 @@ pub(crate) const CONDITIONS: [&str; 4] = [
 ];
 const SDK_ALGORITHM: &str = "x-amz-sdk-checksum-algorithm";
 
-/// The request's headers together with those in its query; `None` where the query has none.
+/// Returns the request's headers merged with the headers in its query, or `None` if the query contains no headers.
 ///
 /// # Errors
 /// `InvalidArgument` for a parameter that cannot be a header, or that is also sent as a header with a different value.
@@ -49,6 +49,7 @@ pub fn with_query_headers(
         if !is_header {
             continue;
         }
+
         let refuse = |message: &'static str| S3Error::invalid_argument(message, name, value);
         let cannot = || refuse("This parameter cannot replace a header.");
         let field = HeaderName::from_bytes(lower.as_bytes()).map_err(|_| cannot())?;
@@ -56,6 +57,7 @@ pub fn with_query_headers(
         if is_of_no_body(&lower, value) {
             continue;
         }
+
         let sent: Vec<&HeaderValue> = headers.get_all(&field).iter().collect();
         let contradicts = !sent.is_empty() && sent != [&text];
         if contradicts || moved.insert(field, text).is_some() {
@@ -64,13 +66,15 @@ pub fn with_query_headers(
             ));
         }
     }
+
     if moved.contains_key(SDK_ALGORITHM) && !has_checksum(&moved) && !has_checksum(headers) {
-        // It names the algorithm of the value that was skipped above.
+        // The checksum that went with this algorithm was skipped above, so drop the algorithm too.
         moved.remove(SDK_ALGORITHM);
     }
     if moved.is_empty() {
         return Ok(None);
     }
+
     let mut all = headers.clone();
     for (name, value) in &moved {
         all.insert(name.clone(), value.clone());
@@ -78,9 +82,10 @@ pub fn with_query_headers(
     Ok(Some(all))
 }
 
-/// The JavaScript SDK puts a checksum into every URL that it presigns for an upload, and computes it over an empty body. It says
-/// nothing about the actual body, and S3 ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum
-/// was put there on purpose.
+/// Returns whether the parameter is the checksum of an empty body.
+///
+/// The JavaScript SDK puts such a checksum into every upload URL that it presigns. It says nothing about the actual body, and S3
+/// ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum was put there on purpose.
 fn is_of_no_body(name: &str, value: &str) -> bool {
     let Some(algorithm) = ChecksumAlgorithm::from_header_name(name) else {
         return false;

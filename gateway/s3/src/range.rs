@@ -1,8 +1,8 @@
 //! Byte ranges: `Range` on GET and HEAD, and `x-amz-copy-source-range`.
 //!
-//! S3 serves one range; a header it cannot read, or one that names several ranges, gets the whole object, never more bytes than
-//! it has. Only a readable range that lies wholly outside is an error. The copy range is read strictly: silently copying the
-//! wrong bytes would corrupt the copy.
+//! S3 serves only a single range. If `Range` is invalid or has several ranges, the whole object is served. A range that ends
+//! beyond the object is shortened, and only one that lies entirely outside it is an error. A copy's range is parsed strictly,
+//! because silently copying the wrong bytes would corrupt the copy.
 
 use super::error::{ErrorCode, S3Error};
 use http::header::CONTENT_RANGE;
@@ -12,7 +12,7 @@ use http::header::CONTENT_RANGE;
 pub enum RangeSpec {
     /// `a-b`, both inclusive, `a <= b`.
     Between(u64, u64),
-    /// `a-`.
+    /// `a-`: from offset a to the end.
     From(u64),
     /// `-n`: the last n bytes.
     Last(u64),
@@ -21,7 +21,7 @@ pub enum RangeSpec {
 /// What part of an object to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// All of it, with status 200.
+    /// The whole object, with status 200.
     Whole,
     /// These bytes, with status 206.
     Part(ByteRange),
@@ -47,13 +47,13 @@ impl ByteRange {
         self.last
     }
 
-    /// How many bytes.
+    /// Returns the number of bytes in the range.
     #[must_use]
     pub const fn len(self) -> u64 {
         self.last - self.first + 1
     }
 
-    /// Never: a range holds at least one byte.
+    /// Always returns `false`, because a range holds at least one byte.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         false
@@ -87,7 +87,7 @@ impl RangeSpec {
         }
     }
 
-    /// The selected bytes of an object of `size`; `None` if there are none.
+    /// Applies the range to an object of `size` bytes. Returns `None` if it selects no bytes.
     #[must_use]
     pub fn within(self, size: u64) -> Option<ByteRange> {
         let end = size.checked_sub(1)?;
@@ -106,11 +106,13 @@ impl RangeSpec {
     }
 }
 
-/// Resolves a `Range` header against an object's size. A suffix range of an empty object is the whole object (RFC 9110, 14.1.2),
-/// as in S3; any other range of it is unsatisfiable.
+/// Resolves a `Range` header against an object's size.
+///
+/// For an empty object, a suffix range such as `bytes=-5` selects the whole object (RFC 9110, 14.1.2), as in S3. Any other range
+/// of an empty object is unsatisfiable.
 ///
 /// # Errors
-/// `InvalidRange` (416) for a readable range without a byte inside the object.
+/// `InvalidRange` (416) if the range is well-formed, but selects no byte of the object.
 pub fn resolve_range(header: Option<&[u8]>, size: u64) -> Result<Extent, S3Error> {
     let Some((value, spec)) = header.and_then(|v| Some((v, RangeSpec::parse(v)?))) else {
         return Ok(Extent::Whole);
@@ -161,10 +163,10 @@ impl CopyRange {
         }
     }
 
-    /// The range inside a source of `size`.
+    /// Checks that the range lies inside a source of `size` bytes, and returns it.
     ///
     /// # Errors
-    /// `InvalidRange` if it reaches beyond the source; S3 has answered `InvalidArgument`, too.
+    /// `InvalidRange` if the range ends beyond the source. S3 has also been seen to return `InvalidArgument`.
     pub fn within(self, size: u64) -> Result<ByteRange, S3Error> {
         if self.last < size {
             return Ok(ByteRange {
@@ -184,7 +186,7 @@ impl CopyRange {
     }
 }
 
-/// A plain decimal number: no sign, no blanks, no overflow.
+/// Parses a decimal number. Returns `None` if it has a sign or white space, or overflows.
 fn decimal(text: &str) -> Option<u64> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return None;

@@ -9,15 +9,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Says whether a version has been replicated, or is a replica.
+/// The header that says whether a version has been replicated, or is a replica.
 pub const STATUS_HEADER: &str = "x-amz-replication-status";
-/// Sent with a bucket's versioning state by a Ringfort that accepts replicas. It changes if the bucket may have lost versions.
+/// A response header of GetBucketVersioning, from a Ringfort that accepts replicas. Its value changes whenever the bucket may
+/// have lost versions.
 pub const INCARNATION_HEADER: &str = "x-ringfort-bucket-incarnation";
-/// Sent beside it: whether the bucket has object lock. The key that sends replicas need not be allowed to read that setting.
+/// A response header of GetBucketVersioning that says whether the bucket has object lock. It spares the access key that sends
+/// replicas the permission to read that setting.
 pub const OBJECT_LOCK_HEADER: &str = "x-ringfort-bucket-object-lock";
-/// Sent beside it: what the receiver can do beyond the first protocol, as names between commas.
+/// A response header of GetBucketVersioning that lists, separated by commas, the additions to the replication protocol that the
+/// receiver supports.
 pub const CAPABILITIES_HEADER: &str = "x-ringfort-replica-capabilities";
-/// Selects a [`ReplicaOperation`] in a POST to a key.
+/// The query parameter that selects a [`ReplicaOperation`] in a POST to a key.
 pub const REPLICA_PARAMETER: &str = "ringfort-replica";
 /// The start of a destination's ARN that names its remote: `arn:ringfort:s3:REMOTE::BUCKET`.
 pub const ARN_PREFIX: &str = "arn:ringfort:s3:";
@@ -25,59 +28,59 @@ pub const ARN_PREFIX: &str = "arn:ringfort:s3:";
 /// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
-    /// Its last segment names the remote of destinations that name none.
+    /// The document's `Role`. If a destination's ARN does not name a remote store, the last segment of the role does.
     pub role: String,
-    /// In the order of the document.
+    /// The rules, in the order of the document.
     pub rules: Vec<ReplicationRule>,
 }
 
-/// One rule. A switch is `None` if the document leaves it out.
+/// One replication rule. Each `Option<bool>` is `None` if the document leaves that option out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRule {
-    /// Unique in its bucket.
+    /// The rule's id, which is unique in the bucket.
     pub id: String,
-    /// Among matching rules with the same destination, the highest decides.
+    /// If several rules with the same destination match, the one with the highest priority applies.
     pub priority: Option<u32>,
     /// A disabled rule has no effect.
     pub is_enabled: bool,
-    /// A prefix and tags.
+    /// Selects the objects to replicate, by prefix and tags.
     pub filter: Filter,
-    /// The destination, as the document spells it.
+    /// The destination's ARN, as the client sent it.
     pub arn: String,
-    /// What that means.
+    /// The remote store and the bucket that `arn` refers to.
     pub destination: ReplicationDestination,
     /// The storage class of replicas.
     pub storage_class: Option<String>,
-    /// The KMS key of replicas of SSE-KMS objects.
+    /// The KMS key that encrypts a replica if its source uses SSE-KMS.
     pub kms_key: Option<String>,
     /// Whether delete markers are replicated.
     pub delete_markers: Option<bool>,
-    /// Whether deleting a version for good is.
+    /// Whether permanent deletions of versions are replicated.
     pub version_deletes: Option<bool>,
-    /// Whether versions from before `since_ms` are.
+    /// Whether versions from before `since_ms` are replicated.
     pub existing_objects: Option<bool>,
-    /// Whether SSE-KMS objects are. Unlike on AWS, they are by default.
+    /// Whether SSE-KMS objects are replicated. Unlike on AWS, the default is yes.
     pub kms_objects: Option<bool>,
-    /// Whether changes to the tags and locks of replicas are.
+    /// Whether changes to the tags and locks of replicas are replicated.
     pub replica_modifications: Option<bool>,
     /// When the rule took effect, in milliseconds since 1970.
     pub since_ms: u64,
-    /// Stored apart from the rules: see [`crate::switched_off`].
+    /// The unsupported options that the document explicitly disables. They are stored separately: see [`crate::switched_off`].
     #[serde(skip)]
     pub disabled: DisabledOptions,
 }
 
-/// A bucket at a remote.
+/// A bucket in a remote store that receives replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReplicationDestination {
     /// The remote's name.
     pub remote: String,
-    /// The bucket's name there.
+    /// The bucket's name in the remote store.
     pub bucket: String,
 }
 
 impl ReplicationDestination {
-    /// The first word in the names of replication's subscriptions to a feed.
+    /// The first segment in the name of a change-feed subscription for replication, as in `replicate/REMOTE/BUCKET`.
     pub const SUBSCRIPTION_KIND: &str = "replicate";
 
     /// Reads `REMOTE/BUCKET`.
@@ -90,7 +93,7 @@ impl ReplicationDestination {
         })
     }
 
-    /// The name of its subscription to the source's feed.
+    /// Returns the name under which this destination subscribes to the source bucket's change feed.
     #[must_use]
     pub fn subscription(&self) -> String {
         format!("{}/{self}", Self::SUBSCRIPTION_KIND)
@@ -120,7 +123,8 @@ impl Replication {
         rules.filter(move |rule| rule.is_enabled && rule.destination == *destination)
     }
 
-    /// The rule that decides for a version with these tags.
+    /// Returns the enabled rule for `destination` that matches this key and these tags. If several match, the highest priority
+    /// wins.
     #[must_use]
     pub fn rule_for(
         &self,
@@ -133,7 +137,8 @@ impl Replication {
             .max_by_key(|rule| rule.priority)
     }
 
-    /// The destinations of the enabled rules that `before` lacks: those that may get something that they did not get until now.
+    /// Returns the destinations of the enabled rules that are new or changed since `before`. These destinations may now need
+    /// versions that were not sent to them earlier.
     #[must_use]
     pub fn changed_destinations(&self, before: &Self) -> BTreeSet<&ReplicationDestination> {
         let is_known = |rule: &ReplicationRule| {
@@ -145,7 +150,8 @@ impl Replication {
         changed.map(|rule| &rule.destination).collect()
     }
 
-    /// Dates the rules. One that selects the same objects as an enabled rule in `before` keeps that rule's date.
+    /// Sets each rule's `since_ms` to `now_ms`. If `before` has an enabled rule with the same destination and filter, its time is
+    /// kept instead.
     pub fn date_rules(&mut self, before: Option<&Self>, now_ms: u64) {
         for rule in &mut self.rules {
             let earlier = before
@@ -158,7 +164,7 @@ impl Replication {
 }
 
 impl ReplicationRule {
-    /// The rule without its id, its date and the spelling of its destination.
+    /// Returns a copy for comparing what two rules do. It clears the id, the start time, the ARN's text and the disabled options.
     fn effect(&self) -> Self {
         Self {
             id: String::new(),
@@ -169,33 +175,33 @@ impl ReplicationRule {
         }
     }
 
-    /// The prefix of its keys.
+    /// Returns the key prefix that the rule applies to.
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.filter.prefix.as_deref().unwrap_or_default()
     }
 
-    /// Whether it selects the same objects as this filter, however the two are written.
+    /// Returns whether the rule has the same prefix and tags as `filter`, regardless of their XML form.
     #[must_use]
     pub fn has_filter(&self, filter: &Filter) -> bool {
         self.prefix() == filter.prefix.as_deref().unwrap_or_default()
             && self.filter.tags == filter.tags
     }
 
-    /// Whether the key has that prefix.
+    /// Returns whether `key` starts with the rule's prefix.
     #[must_use]
     pub fn covers(&self, key: &str) -> bool {
         key.starts_with(self.prefix())
     }
 
-    /// Whether it replicates delete markers. Rules in the first version of the API always do.
+    /// Returns whether the rule replicates delete markers. Rules in the first version of the API always do.
     #[must_use]
     pub fn replicates_markers(&self) -> bool {
         self.delete_markers
             .unwrap_or(self.filter.place == FilterPlace::Rule)
     }
 
-    /// It leaves out versions that were stored before this time.
+    /// Returns the time from which the rule replicates versions. Versions that were stored earlier are skipped.
     #[must_use]
     pub fn floor_ms(&self) -> u64 {
         if self.existing_objects == Some(true) {
@@ -206,29 +212,30 @@ impl ReplicationRule {
     }
 }
 
-/// What another Ringfort asks of a key here.
+/// An operation by which another Ringfort cluster replicates into a bucket of this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReplicaOperation {
-    /// Lists its newest versions.
+    /// Lists the key's newest versions.
     List,
-    /// Stores the body of a large object piece by piece, ahead of [`Self::Object`]. Clients see none of it.
+    /// Stores one piece of a large object's body, before [`Self::Object`] creates the version. Clients cannot see the pieces.
     Piece,
-    /// Appends an object.
+    /// Adds an object to the key's versions.
     Object,
-    /// Appends a delete marker.
+    /// Adds a delete marker to the key's versions.
     Marker,
     /// Changes a version's tags and lock.
     Labels,
     /// Removes a version.
     Remove,
-    /// Makes a version current again that an older replica has hidden.
+    /// Makes a version current again, after the replica of an older version was added on top of it.
     Reinstate,
-    /// Tells the role of the sender, and asks for that of the bucket. It changes no role by itself.
+    /// Reports the failover role of the sender's bucket, and asks for the role of this bucket. The exchange itself changes
+    /// neither role.
     Role,
 }
 
 impl ReplicaOperation {
-    /// All of them.
+    /// Every replica operation.
     pub const ALL: [Self; 8] = [
         Self::List,
         Self::Piece,
@@ -240,7 +247,7 @@ impl ReplicaOperation {
         Self::Role,
     ];
 
-    /// Its name in the query, in logs and in metrics.
+    /// Returns the operation's name in the query, in logs and in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -255,7 +262,7 @@ impl ReplicaOperation {
         }
     }
 
-    /// The policy actions that it needs.
+    /// Returns the policy actions that the sender needs for this operation.
     #[must_use]
     pub const fn actions(self) -> &'static [Permission] {
         match self {

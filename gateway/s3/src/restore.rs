@@ -13,12 +13,12 @@ use http::HeaderMap;
 pub const RESTORE_HEADER: &str = "x-amz-restore";
 const OPTIONAL_ATTRIBUTES: &str = "x-amz-optional-object-attributes";
 
-/// The local copy of an object that lives in a tier.
+/// The state of the temporary local copy that RestoreObject makes of an object whose body is in another store (a tier).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStatus {
-    /// It is being made.
+    /// The copy is still being made.
     Ongoing,
-    /// It stays until this time, in milliseconds since 1970.
+    /// The copy is ready, and is kept until this time, in milliseconds since 1970.
     Until(u64),
 }
 
@@ -36,10 +36,11 @@ impl RestoreStatus {
     }
 }
 
-/// Reads the body of RestoreObject: for how many days the copy is wanted. Every retrieval tier is equally fast here.
+/// Parses the body of RestoreObject, and returns the number of days to keep the copy. The retrieval speed (`Tier`) is validated,
+/// but has no effect.
 ///
 /// # Errors
-/// `MalformedXML`; `InvalidArgument` for less than a day; `NotImplemented` for a query.
+/// `MalformedXML`; `InvalidArgument` for less than a day; `NotImplemented` for an S3 Select request.
 pub fn read_restore_request(body: &[u8]) -> Result<u32, S3Error> {
     require_body(body)?;
     let mut days = None;

@@ -1,8 +1,7 @@
 //! Maps method, URI and Host to an operation. Pure; runs before authentication.
 //!
-//! Promises: a sub-resource that Ringfort does not know how to serve never falls through to the base operation
-//! (`DELETE /bucket?website` deletes no bucket); an ambiguous request is refused. Permissions and the existence of buckets and
-//! keys are checked elsewhere.
+//! A request for an unsupported sub-resource is never treated as the plain operation: `DELETE /bucket?inventory` does not delete
+//! the bucket. An ambiguous request is refused. Permissions and the existence of buckets and keys are checked elsewhere.
 
 use super::configuration::{Configuration, SettingScope};
 use super::control;
@@ -20,12 +19,12 @@ use http::request::Parts;
 use http::{HeaderMap, Method};
 use ringfort_types::id::ObjectKey;
 
-/// A request whose meaning is known.
+/// A request's operation, and the bucket, key and version that it addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutedRequest {
-    /// What is asked for.
+    /// The requested operation.
     pub operation: Operation,
-    /// The bucket; `None` only for operations on the service.
+    /// The bucket, or `None` for operations that have none, such as ListBuckets.
     pub bucket: Option<BucketName>,
     /// The key; `Some` for operations on objects.
     pub key: Option<ObjectKey>,
@@ -52,6 +51,7 @@ pub fn route(
         return Err(ErrorCode::URITooLong.into());
     }
     let query = Query::parse(raw_query)?;
+
     if control::is_control(raw_path, headers) {
         let (operation, bucket) = control::route(method, raw_path)?;
         return Ok(RoutedRequest {
@@ -62,12 +62,14 @@ pub fn route(
             query,
         });
     }
+
     let unknown_host = UnknownHost::find(host, base_domains);
     let placed = place(raw_path, host, base_domains);
     let (bucket, key) = placed.map_err(|error| match &unknown_host {
         Some(host) if error.code == ErrorCode::InvalidBucketName => host.explain(error),
         _ => error,
     })?;
+
     check_copy_header(method, key.is_some(), headers)?;
     let operation = match (&bucket, &key) {
         (None, _) => match service_operation(method, &query) {
@@ -80,6 +82,8 @@ pub fn route(
         (Some(_), None) => bucket_operation(method, &query)?,
         (Some(_), Some(_)) => object_operation(method, &query, headers.contains_key(COPY_SOURCE))?,
     };
+
+    // The request is meant for an object, but its path has no key. So the client has probably put the bucket into the host.
     if let Some(host) = unknown_host
         && key.is_none()
         && (is_named_after_an_object(&query)
@@ -87,6 +91,7 @@ pub fn route(
     {
         return Err(host.refuse(None));
     }
+
     let operation =
         match !is_named(operation, &query) || has_unknown_sub_resource(operation, &query) {
             false => operation,
@@ -134,7 +139,7 @@ fn is_named(operation: Operation, query: &Query) -> bool {
     meant.is_none_or(|meant| names.contains(&meant))
 }
 
-/// The bucket of a request, whatever it asks for.
+/// Returns the bucket that a request addresses, without determining its operation.
 ///
 /// # Errors
 /// As [`route`].
@@ -143,7 +148,7 @@ pub fn bucket_of(parts: &Parts, base_domains: &[String]) -> Result<Option<Bucket
     place(parts.uri.path(), host, base_domains).map(|(bucket, _)| bucket)
 }
 
-/// Bucket and key: from host label and path, or from the path alone.
+/// Extracts the bucket and the key. The bucket comes from the host if that is under a base domain, and otherwise from the path.
 fn place(
     raw_path: &str,
     host: Option<&str>,
@@ -191,8 +196,8 @@ fn check_copy_header(method: &Method, has_key: bool, headers: &HeaderMap) -> Res
     Ok(())
 }
 
-/// The operation on an unsupported setting: it reads as absent, and removing it or setting its current value succeeds. S3 has no
-/// HEAD for these settings.
+/// Returns the Get, Put or Delete operation for a setting that Ringfort does not support. Returns `None` if `name` is not such a
+/// setting, or if the setting does not accept `method`. None of them accepts HEAD.
 fn configured(method: &Method, of: SettingScope, name: &str) -> Option<Operation> {
     let configuration = Configuration::find(of, name)?;
     match method.as_str() {
@@ -269,6 +274,7 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
     let Some(name) = sub_resource(query)? else {
         return plain_bucket_operation(method, query);
     };
+
     if let Some(operation) =
         configured(method, SettingScope::Bucket, name).or_else(|| not_served(name))
     {
@@ -282,6 +288,7 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
             _ => Err(method_not_allowed(method, setting.spec().resource_type)),
         };
     }
+
     match (name, method.as_str()) {
         ("acl", "GET") => Ok(Operation::GetBucketAcl),
         ("acl", "PUT") => Ok(Operation::PutBucketAcl),
@@ -343,6 +350,7 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
     }) {
         return Ok(operation);
     }
+
     let has_part = query.has("partNumber");
     match (name, method.as_str()) {
         (None, "GET") | (Some("partNumber"), "GET") => Ok(Operation::GetObject),

@@ -1,4 +1,4 @@
-//! Which request means which operation, and which means none.
+//! Tests of how requests map to operations, and of which requests are refused.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -23,6 +23,7 @@ fn routed(
         "example.com".to_owned(),
         "localhost".to_owned(),
     ];
+
     route(
         &method.parse().unwrap(),
         path,
@@ -122,6 +123,7 @@ fn every_operation_has_its_request() {
     ] {
         assert_eq!(op(method, uri), Ok(operation), "{method} {uri}");
     }
+
     let copy = [("x-amz-copy-source", "bkt/a")];
     assert_eq!(
         routed("PUT", "/bkt/k", "h", &copy).unwrap().operation,
@@ -192,6 +194,7 @@ fn row_179_a_served_sub_resource_with_another_method_never_means_the_base_operat
             }
         }
     }
+
     assert_eq!(
         op("DELETE", "/bkt?uploads"),
         Err(ErrorCode::MethodNotAllowed)
@@ -249,13 +252,15 @@ fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_c
             }
         }
     }
-    // A bucket's setting asked of an object, or of the service, is nothing that S3 knows.
+
+    // A setting is unsupported on the wrong kind of resource, such as a bucket's setting on an object.
     for uri in ["/bkt/k?inventory", "/?inventory", "/bkt?annotation"] {
         assert!(
             matches!(op("GET", uri), Ok(Operation::Unsupported { .. })),
             "{uri}"
         );
     }
+
     for method in ["PUT", "POST", "DELETE", "HEAD"] {
         assert_eq!(
             op(method, "/bkt?versions"),
@@ -324,6 +329,7 @@ fn row_180_two_sub_resources_are_refused() {
             Err(ErrorCode::InvalidArgument)
         );
     }
+
     let error = routed("GET", "/bkt?versioning&policy&acl", "h", &[]).unwrap_err();
     assert_eq!(
         error.message,
@@ -388,6 +394,7 @@ fn row_76_any_host_is_served_by_path() {
     ] {
         assert_eq!(at(host, "/path/key"), is("path", "key"), "{host}");
     }
+
     assert_eq!(
         at(".example.com", "/path/key"),
         Err(ErrorCode::InvalidBucketName)
@@ -398,13 +405,14 @@ fn row_76_any_host_is_served_by_path() {
     );
 }
 
-/// A client that puts the bucket into a Host of which the gateway does not know writes to other places than it means: an
-/// empty object in `photos` became a bucket of the key's name.
+/// If a client puts the bucket into a host that matches no base domain, the gateway takes the key for the bucket. Uploading an
+/// empty object to `photos` would then create a bucket named after the key.
 #[test]
 fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
     let message = |method: &str, uri: &str, host: &str, headers: &[(&'static str, &str)]| {
         routed(method, uri, host, headers).map_err(|error| error.message.into_owned())
     };
+
     let checksum = [("x-amz-checksum-crc32", "AAAAAA==")];
     for (method, uri, headers) in [
         ("PUT", "/", &[][..]),
@@ -424,10 +432,11 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
             error.contains("--base-domain store.lan"),
             "{method} {uri}: {error}"
         );
-        // Whoever names the bucket in the path goes on as ever.
+        // A client that connects by IP address uses path style, so it gets no such advice.
         let other = message(method, uri, "10.0.0.1:9000", headers);
         assert!(!other.is_err_and(|error| error.contains("--base-domain")));
     }
+
     for host in ["photos.store.lan", "s3.store.lan:9000", "localhost", "lb"] {
         for (method, uri) in [
             ("GET", "/"),
@@ -444,7 +453,7 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
                 "{host} {method} {uri}"
             );
         }
-        // An operation that S3 got later is none of a bucket in the Host.
+        // An unknown, newer S3 operation is no sign that the host contains a bucket.
         let newer = routed("GET", "/bkt/k?new&x-id=GetNews", host, &[]).unwrap();
         assert_eq!(newer.operation.name(), "unknown sub-resource");
         let with_document = [
@@ -577,6 +586,7 @@ fn an_operation_that_a_client_means_is_never_taken_for_another() {
             "{method} {uri}: {found:?}"
         );
     }
+
     let copy = [("x-amz-copy-source", "/bkt/other")];
     let routed = routed("PUT", "/bkt/k?x-id=CopyObject", "10.0.0.1:9000", &copy);
     assert_eq!(routed.unwrap().operation, Operation::CopyObject);

@@ -1,7 +1,8 @@
 //! The table of bucket settings that are one XML document each, with a Get, a Put and a Delete operation.
 //!
-//! A row drives routing, permissions, the handlers and storage. Backups copy the stored bytes, and a restore validates them
-//! against this table. Settings that depend on each other, such as versioning and object lock, have handlers of their own.
+//! Each row defines a setting's routing, permissions, handlers and storage. Backups copy the stored bytes, and loading a backup
+//! validates them against this table. Settings that depend on each other, such as versioning and object lock, have handlers of
+//! their own.
 
 use crate::cors::Cors;
 use crate::encryption::BucketEncryption;
@@ -20,19 +21,19 @@ use std::sync::Arc;
 /// How S3 names a setting, and where it is stored.
 #[derive(Debug)]
 pub struct SettingSpec {
-    /// Its extension in the bucket's record.
+    /// The tag under which the setting is stored in the bucket's record.
     pub tag: ExtensionTag,
-    /// The query parameter that selects it.
+    /// The query parameter that selects the setting.
     pub sub_resource: &'static str,
     /// The `ResourceType` in a `MethodNotAllowed` error.
     pub resource_type: &'static str,
-    /// AWS's names for its Get, Put and Delete operations.
+    /// AWS's names for the setting's Get, Put and Delete operations.
     pub operations: [&'static str; 3],
-    /// The policy actions that those operations need.
+    /// The policy actions that the Get, Put and Delete operations need.
     pub actions: [Permission; 3],
-    /// Whether it controls access. Changing it then needs an administrator's key, and is written to the audit log.
+    /// Whether the setting controls access. If so, a change needs an administrator's key, and is written to the audit log.
     pub controls_access: bool,
-    /// The error for reading it while it is not set.
+    /// The error that a Get returns if the setting is not set.
     pub missing: ErrorCode,
 }
 
@@ -49,7 +50,7 @@ macro_rules! bucket_settings {
     ($($field:ident: $name:ident {
         read: $read:expr, write: $write:expr, $(summarize: $summarize:expr,)? spec: $spec:expr,
     })+) => {
-        /// A row of the table.
+        /// A bucket setting that consists of one XML document.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Setting {
             $(#[doc = concat!("See [`", stringify!($name), "`].")] $name,)+
@@ -59,15 +60,15 @@ macro_rules! bucket_settings {
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct BucketSettings {
             $(#[doc = "`None` if it is not set."] pub $field: Option<Arc<$name>>,)+
-            /// What a client has switched off, although Ringfort lacks it.
+            /// The unsupported features that a client has explicitly disabled.
             pub switched_off: SwitchedOff,
         }
 
         impl Setting {
-            /// All rows.
+            /// Every setting.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// Its names and its tag.
+            /// Returns how S3 names this setting, and where it is stored.
             #[must_use]
             pub const fn spec(self) -> &'static SettingSpec {
                 match self {

@@ -47,13 +47,14 @@ impl Hmac {
     }
 }
 
-/// Reads a hash or a signature from 64 hex digits of either case. The digits are random, so it avoids branching on them.
+/// Decodes a hash or a signature from 64 hex digits of either case. The code does not branch on the digits, because they are
+/// random and the branches would be mispredicted.
 pub(crate) fn from_hex(digits: &[u8]) -> Option<[u8; 32]> {
     let digits: &[u8; 64] = digits.try_into().ok()?;
     let is_valid = digits
         .iter()
         .fold(true, |all, digit| all & digit.is_ascii_hexdigit());
-    // Only letters have bit 6 set, and their low bits count from 1.
+    // Among hex digits, only letters have bit 6 set. The low four bits of `a` and `A` are 1, so adding 9 gives a letter's value.
     let value = |at: usize| (digits[at] & 0xf) + 9 * (digits[at] >> 6);
     is_valid.then(|| std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1)))
 }

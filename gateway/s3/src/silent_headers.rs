@@ -1,11 +1,11 @@
 //! Empty headers. SDKs send optional headers empty if the program left a field empty, and S3 ignores them.
 //!
-//! Promises: an empty header changes nothing on any operation. The exceptions are headers that must have a value if present:
-//! those that verify a body or select the bytes of a copy. Ignoring them would store the wrong bytes.
+//! An empty header is treated as absent, on every operation. Headers that verify a body or select the source of a copy are kept
+//! even if empty, because ignoring them could store the wrong bytes.
 
 use http::{HeaderMap, HeaderName};
 
-/// Conditions and the like, besides the headers that begin with `x-amz-`.
+/// The standard HTTP headers that are ignored if empty. `is_optional` handles the `x-amz-*` headers.
 const OPTIONAL: [&str; 5] = [
     "if-match",
     "if-modified-since",

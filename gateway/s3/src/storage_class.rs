@@ -1,19 +1,19 @@
-//! S3's storage classes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/storage-class-intro.html>). Here they are
-//! names. What a class means is in the layout ([`ringfort_ring::class`]).
+//! Parses the names of S3's storage classes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/storage-class-intro.html>).
+//! The cluster's layout defines how each class is stored: see [`ringfort_ring::class`].
 
 use super::error::{ErrorCode, S3Error};
 use http::HeaderMap;
 use ringfort_ring::class::ClassName;
 
-/// The header in which a request chooses a class, and an answer names one.
+/// The header that carries the storage class, in requests and responses.
 pub const STORAGE_CLASS: &str = "x-amz-storage-class";
 /// The default class.
 pub const STANDARD: &str = "STANDARD";
 
-/// The class with this name; `None`: `STANDARD`.
+/// Parses the name of a storage class. Returns `None` for `STANDARD`.
 ///
 /// # Errors
-/// `InvalidStorageClass` for every other name.
+/// `InvalidStorageClass` for an unknown name.
 pub fn parse(name: &str) -> Result<Option<&'static str>, S3Error> {
     if name == STANDARD {
         return Ok(None);
@@ -24,7 +24,7 @@ pub fn parse(name: &str) -> Result<Option<&'static str>, S3Error> {
     })
 }
 
-/// The class that a request chooses for the new object; `None`: `STANDARD`.
+/// Returns the storage class that a request chooses for a new object, or `None` for `STANDARD`.
 ///
 /// # Errors
 /// As [`parse`].

@@ -57,7 +57,8 @@ pub fn to_value(stored: &StoredChecksum) -> Option<ChecksumValue> {
     ChecksumValue::from_bytes(to_algorithm(stored.algorithm), stored.value.clone())
 }
 
-/// The text in headers and documents. A composite one says how many parts it is made of, unless they are not counted.
+/// Formats a checksum for headers and documents. A composite checksum gets the number of parts as a suffix, such as `-3`, unless
+/// `part_count` is 0.
 fn to_text(stored: &StoredChecksum, part_count: u16) -> Option<String> {
     let base64 = to_value(stored)?.to_base64();
     Some(if stored.is_composite && part_count > 0 {
@@ -67,7 +68,8 @@ fn to_text(stored: &StoredChecksum, part_count: u16) -> Option<String> {
     })
 }
 
-/// As a document shows them. `part_count`: of the object; 0 where composite ones are shown without it.
+/// Converts stored checksums for an XML response. `part_count` is the object's number of parts, which is appended to composite
+/// checksums. Pass 0 to leave it out.
 pub fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksums {
     Checksums {
         values: stored
@@ -83,7 +85,8 @@ pub fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksums {
     }
 }
 
-/// A part's checksums as documents show them: omitted if none were requested. Only objects have a checksum type, parts do not.
+/// Converts a part's checksums for an XML response. The result is empty unless the upload chose a checksum algorithm. It has no
+/// checksum type, because only whole objects have one.
 pub fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksums {
     match upload.checksum {
         Some(_) => Checksums {
@@ -94,7 +97,7 @@ pub fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksums {
     }
 }
 
-/// As headers show them.
+/// Adds the stored checksums and their type to a response's headers.
 pub fn write_headers(stored: &[StoredChecksum], part_count: u16, headers: &mut HeaderMap) {
     for one in stored {
         if let Some(text) = to_text(one, part_count) {

@@ -1,6 +1,7 @@
-//! The names in a query that say which part of a bucket or an object is meant: `?acl`, `?uploads`, `?policy`.
+//! Sub-resources: the query parameters that select an aspect of a bucket or an object, such as `?acl`, `?uploads` and `?policy`.
 //!
-//! Promises: two in one request are refused; an unknown one never means the plain operation, except in a read of an object.
+//! A request with two sub-resources is refused. So is a request with an unknown one, except for GetObject and HeadObject, which
+//! ignore it.
 
 use super::error::S3Error;
 use super::operation::Operation;
@@ -63,7 +64,8 @@ pub(super) const NOT_SERVED: &[&str] = &[
     "torrent",
 ];
 
-/// Parameters that belong to a sub-resource, though each could be one.
+/// Sub-resources and the parameters that accompany them. For example, `partNumber` is a sub-resource by itself, but next to
+/// `uploadId` it is just a parameter.
 const COMPANIONS: [(&str, &[&str]); 4] = [
     ("part", &["uploadId", "partNumber"]),
     ("uploadId", &["partNumber"]),
@@ -71,11 +73,12 @@ const COMPANIONS: [(&str, &[&str]); 4] = [
     ("annotation", &["annotationName"]),
 ];
 
-/// The one sub-resource that the query names.
+/// Returns the sub-resource that the query names, if any. Fails if it names several.
 pub(super) fn sub_resource(query: &Query) -> Result<Option<&'static str>, S3Error> {
     if query.iter().next().is_none() {
         return Ok(None);
     }
+
     let mut found: Vec<&'static str> = SERVED
         .iter()
         .chain(NOT_SERVED)
@@ -87,7 +90,8 @@ pub(super) fn sub_resource(query: &Query) -> Result<Option<&'static str>, S3Erro
             found.retain(|found| !companions.contains(found));
         }
     }
-    // S3 names all of them, in alphabetical order.
+
+    // S3's error lists the conflicting sub-resources in alphabetical order.
     found.sort_unstable();
     match found[..] {
         [] => Ok(None),
@@ -100,7 +104,7 @@ pub(super) fn sub_resource(query: &Query) -> Result<Option<&'static str>, S3Erro
     }
 }
 
-/// A sub-resource of S3 that Ringfort does not serve.
+/// Returns [`Operation::Unsupported`] if `name` is a sub-resource of S3 that Ringfort does not serve.
 pub(super) fn not_served(name: &str) -> Option<Operation> {
     NOT_SERVED
         .iter()
@@ -108,7 +112,7 @@ pub(super) fn not_served(name: &str) -> Option<Operation> {
         .map(|name| Operation::Unsupported { name })
 }
 
-/// Parameters of reads. An empty one counts as absent, and is not a sub-resource.
+/// The ordinary parameters of read operations. If one has no value, it must not be mistaken for an unknown sub-resource.
 const OF_READS: [&str; 22] = [
     "annotation-prefix",
     "bucket-region",
@@ -137,19 +141,20 @@ const OF_READS: [&str; 22] = [
 /// MinIO's parameter that asks for a function's output instead of the object.
 const LAMBDA: &str = "lambdaArn";
 
-/// Whether the request asks for an unknown sub-resource. Any that S3 adds in future would look like the plain operations, and
-/// `PUT /bucket/key?new-thing` must not overwrite the object.
+/// Returns whether the request names an unknown sub-resource. S3 keeps adding sub-resources, and `PUT /bucket/key?new-thing` must
+/// not be mistaken for a PutObject that overwrites the object.
 pub(super) fn has_unknown_sub_resource(operation: Operation, query: &Query) -> bool {
     if matches!(operation, Operation::GetObject | Operation::HeadObject) {
-        // Web pages append anything to a link, to get past caches. An SDK that means a newer operation says so in `x-id`.
+        // Web pages append arbitrary parameters to links to bypass caches, so reads ignore unknown ones. An SDK that wants a
+        // newer operation names it in `x-id`, which the router checks.
         return query.has(LAMBDA);
     }
-    // A name with a value is a parameter, and S3 ignores unknown ones.
+    // Only a name without a value counts as a sub-resource. S3 ignores unknown parameters that have values.
     let mut bare = query.iter().filter(|(_, value)| value.is_empty());
     bare.any(|(name, _)| !is_known(name, !operation.is_write()))
 }
 
-/// Whether a name means something to S3.
+/// Returns whether S3 recognises a query parameter with this name.
 pub(super) fn is_known(name: &str, is_read: bool) -> bool {
     // Headers that were moved into a presigned URL may be empty.
     let is_header = name.get(..2).is_some_and(|x| x.eq_ignore_ascii_case("x-"))

@@ -1,7 +1,7 @@
-//! Features that Ringfort lacks, and that a client has switched off by name.
+//! Records which unsupported features a client has explicitly disabled.
 //!
-//! That changes nothing, but tools such as Terraform compare what they read with what they wrote. So it is kept in optional
-//! extensions of the bucket's record, which need no feature level.
+//! Disabling such a feature has no effect, but tools such as Terraform expect to read back what they wrote. So the choice is
+//! stored in optional extensions of the bucket's record. Older releases can ignore those, so they need no feature level.
 
 use crate::replication::Replication;
 use ringfort_types::extensions::{Extension, Extensions, encode};
@@ -10,19 +10,19 @@ use ringfort_types::manifest::DecodeError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Present, and empty, if transfer acceleration was set to `Suspended`.
+/// An empty extension of the bucket's record, which is present if transfer acceleration was set to `Suspended`.
 pub const ACCELERATION: ExtensionTag = ExtensionTag::optional(100);
-/// Present, and empty, if MFA delete was set to `Disabled`.
+/// An empty extension of the bucket's record, which is present if MFA delete was set to `Disabled`.
 pub const MFA_DELETE: ExtensionTag = ExtensionTag::optional(101);
-/// The [`DisabledOptions`] of replication rules, by rule id.
+/// The extension of the bucket's record that holds the [`DisabledOptions`] of replication rules, by rule id.
 pub const REPLICATION_OPTIONS: ExtensionTag = ExtensionTag::optional(102);
 
-/// What was switched off for a whole bucket.
+/// The unsupported features that a client has explicitly disabled for a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SwitchedOff {
-    /// Transfer acceleration.
+    /// Whether transfer acceleration was set to `Suspended`.
     pub acceleration: bool,
-    /// MFA delete.
+    /// Whether MFA delete was set to `Disabled`.
     pub mfa_delete: bool,
 }
 
@@ -35,19 +35,20 @@ impl SwitchedOff {
     }
 }
 
-/// The options of a replication rule that are `Disabled`. Its layout is on disk.
+/// The unsupported options that a replication rule sets to `Disabled`. This struct is stored, so changing its fields changes the
+/// disk format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledOptions {
-    /// `Metrics`, and its `Minutes` if it has any.
+    /// `Some` if the rule disables `Metrics`. The inner value is that option's `Minutes`, if given.
     pub metrics: Option<Option<u32>>,
-    /// `ReplicationTime`, and its `Minutes` if it has any.
+    /// `Some` if the rule disables `ReplicationTime`. The inner value is that option's `Minutes`, if given.
     pub time: Option<Option<u32>>,
-    /// `UseSourceMultiRegionKey`.
+    /// Whether the rule disables `UseSourceMultiRegionKey`.
     pub multi_region_key: bool,
 }
 
 impl Replication {
-    /// The value of [`REPLICATION_OPTIONS`]; `None` if no rule has any.
+    /// Encodes the rules' disabled options, to be stored under [`REPLICATION_OPTIONS`]. Returns `None` if no rule has any.
     #[must_use]
     pub fn encode_disabled(&self) -> Option<Vec<u8>> {
         let rules = self.rules.iter();

@@ -6,20 +6,20 @@ use super::names::percent_decode;
 use http::HeaderMap;
 use ringfort_types::labels::Tags;
 
-/// The tags of an object that is put, copied or uploaded in parts: URL query parameters.
+/// The header that holds the tags of a new object, encoded like a URL query.
 pub const TAGGING: &str = "x-amz-tagging";
 const DIRECTIVE: &str = "x-amz-tagging-directive";
 
-/// In UTF-16 code units, as S3 counts.
+/// The maximum length of a tag's key. S3 counts in UTF-16 code units.
 const KEY_MAX: usize = 128;
 const VALUE_MAX: usize = 256;
 
 /// What the tags belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaggedResource {
-    /// At most 10.
+    /// An object, which may have 10 tags.
     Object,
-    /// At most 50.
+    /// A bucket, which may have 50 tags.
     Bucket,
 }
 
@@ -43,6 +43,7 @@ pub fn to_set(tagged: TaggedResource, mut tags: Tags) -> Result<Tags, S3Error> {
     if tags.len() > count_max {
         return Err(S3Error::with_message(ErrorCode::BadRequest, too_many));
     }
+
     for (key, value) in &tags {
         let is_reserved = key
             .get(..4)
@@ -58,6 +59,7 @@ pub fn to_set(tagged: TaggedResource, mut tags: Tags) -> Result<Tags, S3Error> {
             return Err(refused.with_extra("TagValue", value));
         }
     }
+
     tags.sort();
     match tags.windows(2).find(|two| two[0].0 == two[1].0) {
         Some(two) => Err(invalid(
@@ -72,7 +74,8 @@ fn invalid(message: &'static str, key: &str) -> S3Error {
     S3Error::with_message(ErrorCode::InvalidTag, message).with_extra("TagKey", key)
 }
 
-/// Letters, numbers and separators of any script, and a few symbols.
+/// Returns whether `text` is valid in a tag. It may have up to `units_max` UTF-16 code units of letters, numbers and spaces in
+/// any script, and a few symbols.
 fn is_text(text: &str, units_max: usize) -> bool {
     let is_allowed = |c: char| {
         c.is_alphanumeric() || c.is_whitespace() && !c.is_control() || "_.:/=+-@".contains(c)
@@ -96,11 +99,12 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
             String::from_utf8_lossy(value.as_bytes()),
         )
     };
+
     let text = value.to_str().map_err(|_| refused())?;
     let mut tags = Tags::new();
     for parameter in text.split('&').filter(|parameter| !parameter.is_empty()) {
         let (key, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        // More likely a list with the wrong separators than a single tag.
+        // A second `=` most likely means several tags with the wrong separator, as in `a=1,b=2`.
         if value.contains('=') {
             return Err(refused());
         }
@@ -111,6 +115,7 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
         }
         tags.push((key, value));
     }
+
     to_set(TaggedResource::Object, tags)
 }
 
@@ -119,7 +124,7 @@ fn decode(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Whether a copy has its source's tags, which is the default, and not those that the request names.
+/// Returns whether a copy keeps its source's tags, which is the default. Otherwise it gets the tags in the request.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -166,7 +171,7 @@ mod tests {
             set(&[("a", "1"), ("b", ""), ("a", "2")]),
             Err(ErrorCode::InvalidTag)
         );
-        // A key's case counts.
+        // Tag keys are case-sensitive.
         assert!(set(&[("a", "1"), ("A", "1")]).is_ok());
     }
 
@@ -177,6 +182,7 @@ mod tests {
             set.map(drop).map_err(|error| error.code)
         };
         let long = |c: &str, count| c.repeat(count);
+
         for (key, value) in [
             ("+ -=._:/@", "+ -=._:/@"),
             ("\u{e9}\u{4e2d}7", ""),
@@ -186,6 +192,7 @@ mod tests {
         ] {
             assert_eq!(check(key, value), Ok(()), "{key}={value}");
         }
+
         for (key, value) in [
             ("", "v"),
             (&long("k", 129), ""),

@@ -1,6 +1,6 @@
-//! Milliseconds since 1970 as S3 writes and reads them: ISO 8601 in XML, RFC 1123 in headers, `x-amz-date` in requests.
+//! Converts between milliseconds since 1970 and S3's time formats: ISO 8601 in XML, RFC 1123 in headers, and `x-amz-date`.
 //!
-//! For the years 1970 to 9999; a later instant is written as the last of them.
+//! The years 1970 to 9999 are supported. A later time is written as the end of 9999.
 
 use std::time::{Duration, UNIX_EPOCH};
 use time::{Date, Month, UtcDateTime};
@@ -12,7 +12,7 @@ fn calendar(time_ms: u64) -> UtcDateTime {
     UtcDateTime::UNIX_EPOCH + Duration::from_millis(time_ms.min(LAST_MS))
 }
 
-/// The same day and time, that many years later; 29 February becomes 1 March outside leap years.
+/// Adds calendar years to a time. 29 February becomes 1 March if the resulting year is not a leap year.
 #[must_use]
 pub fn years_after(time_ms: u64, years: u64) -> u64 {
     let start = calendar(time_ms);
@@ -28,7 +28,7 @@ pub fn years_after(time_ms: u64, years: u64) -> u64 {
         .unwrap_or(LAST_MS)
 }
 
-/// `2026-11-23T10:00:00.000Z`, as S3 writes times in XML.
+/// Formats a time for XML, as in `2026-11-23T10:00:00.000Z`.
 #[must_use]
 pub fn iso8601(time_ms: u64) -> String {
     let mut text = String::new();
@@ -36,7 +36,8 @@ pub fn iso8601(time_ms: u64) -> String {
     text
 }
 
-/// Appends [`iso8601`]. A listing has a thousand of these, and `write!` takes several times as long.
+/// Appends a time in the format of [`iso8601`]. The digits are filled in by hand, because a listing has a thousand times and
+/// `write!` is several times slower.
 pub fn push_iso8601(text: &mut String, time_ms: u64) {
     let t = calendar(time_ms);
     let mut bytes = *b"0000-00-00T00:00:00.000Z";
@@ -57,13 +58,13 @@ pub fn push_iso8601(text: &mut String, time_ms: u64) {
     text.push_str(std::str::from_utf8(&bytes).unwrap_or_default());
 }
 
-/// `Mon, 23 Nov 2026 10:00:00 GMT`, as HTTP writes times in headers.
+/// Formats a time for HTTP headers, as in `Mon, 23 Nov 2026 10:00:00 GMT`.
 #[must_use]
 pub fn http_date(time_ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(time_ms.min(LAST_MS)))
 }
 
-/// `20261123T100000Z`, the form of `x-amz-date`.
+/// Formats a time for `x-amz-date`, as in `20261123T100000Z`.
 #[must_use]
 pub fn amz_date(time_ms: u64) -> String {
     let t = calendar(time_ms);
@@ -117,6 +118,7 @@ pub fn parse_iso8601(text: &str) -> Option<u64> {
     if [whole[4], whole[7], whole[10], whole[13], whole[16]] != *b"--T::" {
         return None;
     }
+
     let whole_ms = instant(
         digits(&whole[0..4])?,
         digits(&whole[5..7])?,
@@ -127,6 +129,7 @@ pub fn parse_iso8601(text: &str) -> Option<u64> {
             digits(&whole[17..19])?,
         ],
     )?;
+
     let fraction_ms = match fraction {
         [] => 0,
         [b'.', rest @ ..] if (1..=9).contains(&rest.len()) => {
@@ -139,7 +142,7 @@ pub fn parse_iso8601(text: &str) -> Option<u64> {
     to_utc(whole_ms + fraction_ms, zone).filter(|time_ms| *time_ms <= LAST_MS)
 }
 
-/// Converts a local time by its zone: none, `Z`, `+03`, `+0300` or `+03:00`.
+/// Converts a local time to UTC. `zone` is empty, `Z`, or an offset such as `+03`, `+0300` or `+03:00`.
 fn to_utc(local_ms: u64, zone: &[u8]) -> Option<u64> {
     let (sign, hours, minutes) = match *zone {
         [] | [b'Z'] => return Some(local_ms),
@@ -172,7 +175,7 @@ fn instant(year: u64, month: u64, day: u64, [hour, minute, second]: [u64; 3]) ->
     )
 }
 
-/// `None` before 1970.
+/// Converts to milliseconds since 1970. Returns `None` for an earlier time.
 fn to_ms(time: UtcDateTime) -> Option<u64> {
     let seconds = u64::try_from(time.unix_timestamp()).ok()?;
     Some(seconds * 1_000 + u64::from(time.millisecond()))
@@ -291,6 +294,7 @@ mod tests {
             parse_iso8601("2026-11-23T10:00:00.123456Z"),
             Some(1_795_428_000_123)
         );
+
         for text in [
             "2026-11-23",
             "2026-11-23T10:00:00.Z",

@@ -18,7 +18,7 @@ const VERSION: u8 = 1;
 const TAG_BYTES: usize = 16;
 const DOMAIN: &[u8] = b"ringfort list token 1";
 
-/// The longest payload that is signed: two keys and some numbers.
+/// The maximum size of a token's payload. It has room for two object keys and some numbers.
 pub const PAYLOAD_BYTES_MAX: usize = 4 * 1024;
 const TOKEN_BYTES_MAX: usize = (1 + TAG_BYTES + PAYLOAD_BYTES_MAX).div_ceil(3) * 4;
 

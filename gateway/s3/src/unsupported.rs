@@ -1,8 +1,10 @@
 //! Request headers that ask for features which Ringfort does not offer.
 //!
-//! Ignoring one would be a false promise of secrecy, retention or access, so each is refused, on every operation; a value that
-//! asks for what already applies (`private`) is accepted. S3 keeps gaining headers, so an unknown one is refused too if its name
-//! speaks of protection. Other unknown headers pass, because clients and proxies add their own.
+//! Such headers are refused on every operation. If they were ignored, the client would wrongly believe that its data is
+//! encrypted, retained or restricted. A value that asks for what applies anyway, such as the ACL `private`, is accepted.
+//!
+//! S3 keeps adding headers, so an unknown header is refused too if its name contains a word like `encryption` or `lock`. Other
+//! unknown headers are ignored, because clients and proxies add their own.
 
 use super::access_list::{CannedAcl, no_access_list, takes_list};
 use super::encryption::is_encryption_header;
@@ -14,7 +16,7 @@ use super::storage_class;
 use http::HeaderMap;
 use ringfort_policy::account_id;
 
-/// Words by which a header's name asks for secrecy, retention, an access rule or a condition.
+/// Words in a header's name which suggest that it asks for secrecy, retention, an access rule or a condition.
 const PROTECTIVE_WORDS: [&str; 22] = [
     "acl",
     "block",
@@ -82,6 +84,7 @@ fn refuse_header(
     if feature.starts_with("rename-source") {
         return Err(not_implemented(name));
     }
+
     match feature {
         "acl" => refuse_acl(operation, value),
         "storage-class" => storage_class::parse(value).map(drop),
@@ -135,7 +138,8 @@ fn refuse_header(
         }
         "write-offset-bytes" | "create-session-mode" | "client-token" => Err(not_implemented(name)),
         "object-lock-event-hold" if value == "OFF" => Ok(()),
-        // S3 once asked for the token to enable object lock in an existing bucket. The operations read the others.
+        // S3 used to require `bucket-object-lock-token` to enable object lock on an existing bucket, so it is ignored. The other
+        // headers in this list are handled by the operations.
         "bucket-object-lock-token"
         | "copy-source-if-match"
         | "copy-source-if-modified-since"
@@ -157,8 +161,10 @@ pub(crate) fn asks_for_protection(feature: &str) -> bool {
         && (feature.starts_with("copy-source-") || feature.split('-').any(is_protective))
 }
 
-/// Whether a write would go ahead whatever its condition says. Clients repeat the condition of an upload on each of its requests,
-/// and CompleteMultipartUpload applies it. CreateBucket replaces nothing.
+/// Returns whether the operation is a write that would ignore a conditional header, so that the header must be refused.
+///
+/// The steps of a multipart upload are exempt: clients repeat the condition on each request, and CompleteMultipartUpload applies
+/// it. CreateBucket is exempt because it never replaces anything.
 const fn ignores_conditions(operation: Operation) -> bool {
     operation.is_write()
         && !is_conditional_write(operation)
@@ -169,7 +175,7 @@ const fn ignores_conditions(operation: Operation) -> bool {
         )
 }
 
-/// Whether an operation can end governance early.
+/// Returns whether the operation can bypass retention in governance mode.
 const fn ends_governance(operation: Operation) -> bool {
     matches!(
         operation,
@@ -185,9 +191,9 @@ fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
     }
 }
 
-/// Whether a bucket may be made in the namespace that the client names
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/gpbucketnamespaces.html>). Each cluster is its owner's own namespace,
-/// so both kinds are the same here; the name only has to follow S3's format.
+/// Checks the `x-amz-bucket-namespace` header of CreateBucket
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/gpbucketnamespaces.html>). A cluster has a single namespace, so
+/// `global` and `account-regional` behave alike. The bucket's name only has to follow S3's format.
 pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error> {
     const NAME: &str = "x-amz-bucket-namespace";
     let Some(value) = headers.get(NAME) else {
@@ -212,7 +218,7 @@ pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error>
 /// Refuses a request whose expected bucket owner, given by name or account id, is not the actual one. For copies, `source_owner`
 /// owns the source bucket.
 ///
-/// The check protects a client from writing into a stranger's bucket, so an odd value is a refusal too.
+/// The check protects a client from writing into a stranger's bucket, so a malformed value is refused too.
 pub fn check_expected_owner(
     headers: &HeaderMap,
     owner: &str,
@@ -224,7 +230,7 @@ pub fn check_expected_owner(
     })
 }
 
-/// Refuses a request whose header `name` names another account than `owner`.
+/// Refuses the request if the header `name` is present and is neither the name nor the account id of `owner`.
 pub fn check_named_owner(headers: &HeaderMap, name: &str, owner: &str) -> Result<(), S3Error> {
     let differs = headers.get_all(name).iter().any(|value| {
         value.as_bytes() != owner.as_bytes() && value.as_bytes() != account_id(owner).as_bytes()
@@ -302,6 +308,7 @@ mod tests {
                 .code,
             ErrorCode::AccessDenied
         );
+
         headers.insert("x-amz-source-expected-bucket-owner", "2".parse().unwrap());
         assert!(check_expected_owner(&headers, "111122223333", Some("2")).is_ok());
         assert_eq!(
@@ -310,7 +317,8 @@ mod tests {
                 .code,
             ErrorCode::AccessDenied
         );
-        // As GetCallerIdentity tells it.
+
+        // The owner can also be given by the account id that GetCallerIdentity returns.
         let mut numbered = HeaderMap::new();
         let number = account_id("root").parse().unwrap();
         numbered.insert("x-amz-expected-bucket-owner", number);
@@ -346,6 +354,7 @@ mod tests {
             let refused = Err(ErrorCode::NotImplemented);
             assert_eq!(check(Operation::UploadPart, name, value), refused);
         }
+
         let bypass = |operation| check(operation, "x-amz-bypass-governance-retention", "true");
         assert_eq!(bypass(Operation::DeleteObject), Ok(()));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Whether objects have versions, and how clients name one.
+//! The versioning state of a bucket, and the version ids that clients see.
 
 use super::error::{ErrorCode, S3Error};
 use super::names::{VersionId, invalid_id};
@@ -9,24 +9,24 @@ use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::KeyState;
 
-/// No version is made after the year 2200.
+/// The start of the year 2200. A version id with a later timestamp is assumed not to come from Ringfort.
 const MADE_MS_MAX: u64 = 7_258_118_400_000;
 
-/// What happens to an object when another replaces it
+/// A bucket's versioning state, which decides what happens to an object when another replaces it
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/Versioning.html>).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Versioning {
-    /// It is removed. This holds until versioning is enabled, and never again afterwards.
+    /// A replaced object is removed. A bucket cannot return to this state once versioning has been enabled.
     #[default]
     Unversioned,
-    /// It stays, as an older version.
+    /// A replaced object is kept as an older version.
     Enabled,
-    /// The null version is removed; all others stay.
+    /// A new object gets the version id `null`, and replaces any version with that id. All other versions are kept.
     Suspended,
 }
 
 impl Versioning {
-    /// As S3 shows it.
+    /// Returns the `Status` that GetBucketVersioning reports, or `None` for an unversioned bucket.
     #[must_use]
     pub const fn status(self) -> Option<&'static str> {
         match self {
@@ -37,14 +37,15 @@ impl Versioning {
     }
 }
 
-/// A version's id as it is stored, in text: 32 characters, like S3's own.
+/// Encodes a version's internal id as text for clients. The text has 32 characters, like S3's version ids.
 #[must_use]
 pub fn id_text(id: Ballot) -> String {
     URL_SAFE_NO_PAD.encode(id.to_bytes())
 }
 
 impl VersionId {
-    /// How clients name a version.
+    /// Returns the id that clients see for `version`. `original_id` is the id that an imported version had in the other store,
+    /// which it keeps.
     #[must_use]
     pub fn of(version: Version, original_id: Option<&str>) -> Self {
         if version.is_null {
@@ -54,19 +55,21 @@ impl VersionId {
         }
     }
 
-    /// How clients name the version that a state holds.
+    /// Returns the id that clients see for the newest version in `state`, if there is one.
     #[must_use]
     pub fn of_state(state: &KeyState) -> Option<Self> {
         Some(Self::of(state.versions().newest?, state.original_id()))
     }
 
-    /// Whether it is the id of the version that a state holds. The stored id of an imported version is not.
+    /// Returns whether this is the id of the newest version in `state`. An imported version matches only its original id, not its
+    /// internal one.
     #[must_use]
     pub fn names(&self, state: &KeyState) -> bool {
         Self::of_state(state).as_ref() == Some(self)
     }
 
-    /// The version that it names, as far as the key's register can tell: one that is not the newest may be gone.
+    /// Converts this id to the version's internal id. Returns `None` if it cannot belong to a version of this key. A result does
+    /// not prove that the version exists: an older version may have been deleted.
     #[must_use]
     pub fn find(&self, versions: &Versions) -> Option<Ballot> {
         match self {
@@ -78,8 +81,8 @@ impl VersionId {
         }
     }
 
-    /// Whether the id looks as if it was never issued. It may still be real, if its version was imported, or created while all
-    /// clocks were far ahead.
+    /// Returns whether the id looks like one that Ringfort did not issue. Its version may still exist, if it was imported, or was
+    /// created while all clocks were far ahead.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         match self {
@@ -88,7 +91,8 @@ impl VersionId {
         }
     }
 
-    /// The error if the key has no such version: `NoSuchVersion`, or `InvalidArgument` for a foreign id.
+    /// Returns the error for a version that does not exist: `NoSuchVersion`, or `InvalidArgument` if the id does not look like
+    /// one of Ringfort's.
     #[must_use]
     pub fn unknown(&self, key: &ObjectKey) -> S3Error {
         if self.is_foreign() {
@@ -98,13 +102,13 @@ impl VersionId {
         }
     }
 
-    /// `InvalidArgument`.
+    /// Returns the `InvalidArgument` error for this id.
     #[must_use]
     pub fn invalid(&self) -> S3Error {
         invalid_id("Invalid version id specified", self.as_str())
     }
 
-    /// `NoSuchVersion`.
+    /// Returns the `NoSuchVersion` error for this id.
     #[must_use]
     pub fn not_found(&self, key: &ObjectKey) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)
@@ -113,7 +117,7 @@ impl VersionId {
     }
 }
 
-/// Reads what [`id_text`] wrote.
+/// Decodes a version's internal id. This is the inverse of [`id_text`].
 #[must_use]
 pub fn stored_id(text: &str) -> Option<Ballot> {
     let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;

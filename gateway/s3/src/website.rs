@@ -12,16 +12,16 @@ pub enum Website {
     Elsewhere {
         /// The host.
         host: String,
-        /// `http` or `https`; `None`: as the request came.
+        /// The protocol to redirect to: `http` or `https`. `None` keeps the request's protocol.
         protocol: Option<String>,
     },
     /// Requests are served from the bucket's objects.
     Here {
-        /// What is appended to a path that ends with a slash.
+        /// The name of the index document, which is appended to paths that end with a slash.
         index: String,
-        /// The object that is shown with an error.
+        /// The key of the error page.
         error: Option<String>,
-        /// In document order; the first match wins.
+        /// The redirect rules, in the order of the document. The first that matches applies.
         rules: Vec<RoutingRule>,
     },
 }
@@ -29,29 +29,29 @@ pub enum Website {
 /// When a visitor is redirected, and where to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoutingRule {
-    /// The key's prefix.
+    /// If set, the rule applies only to keys with this prefix.
     pub key_prefix: Option<String>,
-    /// The status that the key would be answered with.
+    /// If set, the rule applies only if the request would fail with this HTTP status.
     pub error_status: Option<u16>,
-    /// `None`: the same host.
+    /// The host to redirect to. `None` keeps the request's host.
     pub host: Option<String>,
-    /// `http` or `https`; `None`: as the request came.
+    /// The protocol to redirect to: `http` or `https`. `None` keeps the request's protocol.
     pub protocol: Option<String>,
-    /// What becomes of the key.
+    /// How the redirect changes the key.
     pub key: KeyReplacement,
-    /// 301 to 308; `None`: 301.
+    /// The redirect's HTTP status, from 301 to 308. The default is 301.
     pub status: Option<u16>,
 }
 
-/// The key that a visitor is sent to.
+/// How a redirect changes the requested key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyReplacement {
-    /// The same.
+    /// Keeps the key.
     #[default]
     Same,
-    /// It begins with this, in place of the prefix that the rule is for.
+    /// Replaces the prefix that the rule matched with this text.
     Prefix(String),
-    /// This one.
+    /// Replaces the whole key with this text.
     Whole(String),
 }
 
@@ -77,17 +77,17 @@ pub struct Redirect {
     pub location: String,
 }
 
-/// What answers a visit.
+/// How a website responds to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WebsiteAction {
-    /// This object.
+    /// Serve the object with this key.
     Object(String),
     /// A redirect.
     Redirect(Redirect),
 }
 
 impl Website {
-    /// What is tried first.
+    /// Returns the first step in serving a request: a redirect, or the key of the object to look up.
     #[must_use]
     pub fn begin(&self, visit: WebsiteRequest<'_>) -> WebsiteAction {
         match self {
@@ -107,7 +107,7 @@ impl Website {
         }
     }
 
-    /// The redirect for a visitor who would get this error.
+    /// Returns the redirect that replaces an error response with this status, if a rule defines one.
     #[must_use]
     pub fn instead_of(&self, visit: WebsiteRequest<'_>, status: u16) -> Option<Redirect> {
         match self {
@@ -116,14 +116,15 @@ impl Website {
         }
     }
 
-    /// For a folder requested without its trailing slash: the key of its index, and the redirect to the folder.
+    /// Treats the requested key as a folder whose trailing slash was left out. Returns the key of that folder's index document,
+    /// and a redirect that adds the slash.
     #[must_use]
     pub fn folder(&self, visit: WebsiteRequest<'_>) -> Option<(String, Redirect)> {
         match self {
             Self::Here { index, .. } if !visit.key.is_empty() && !visit.key.ends_with('/') => {
                 let key = format!("{}/", visit.key);
                 let path = encoded_key(&key);
-                // A browser takes what follows two slashes for a host.
+                // Encode a leading slash in the key, because a browser would read `//name` as a host.
                 let location = visit.with_query(match path.strip_prefix('/') {
                     Some(rest) => format!("/%2F{rest}"),
                     None => format!("/{path}"),
@@ -138,7 +139,7 @@ impl Website {
         }
     }
 
-    /// The object that is shown with an error.
+    /// Returns the key of the error page, if there is one.
     #[must_use]
     pub fn error_key(&self) -> Option<&str> {
         match self {
@@ -188,7 +189,8 @@ fn url_text(text: &str) -> String {
 }
 
 impl WebsiteRequest<'_> {
-    /// `new_path` is encoded, and follows the host's slash.
+    /// Builds a redirect. The host and the protocol default to those of this request. `new_path` must be percent-encoded, and is
+    /// appended to `host/`.
     fn sent_to(
         &self,
         host: Option<&str>,
@@ -204,7 +206,7 @@ impl WebsiteRequest<'_> {
         }
     }
 
-    /// Adds the visitor's query, unless the owner wrote one.
+    /// Adds this request's query to `location`, unless `location` already has a query.
     fn with_query(&self, mut location: String) -> String {
         let fragment_at = location.find('#').unwrap_or(location.len());
         if !self.query.is_empty() && !location[..fragment_at].contains('?') {
@@ -277,6 +279,7 @@ mod tests {
             ..RoutingRule::default()
         };
         let site = site(vec![docs, gone]);
+
         let begun = site.begin(visit("docs/a"));
         assert_eq!(
             begun,

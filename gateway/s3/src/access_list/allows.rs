@@ -1,4 +1,4 @@
-//! What access control lists allow by themselves
+//! Maps the grants of access control lists (ACLs) to the policy actions that they allow
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#permissions>). Policies and the rights of access
 //! keys are evaluated elsewhere.
 
@@ -27,7 +27,7 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
         Permission::Write,
         &[
             "PutObject",
-            // For the ACL that the object is created with.
+            // A writer needs this action to give a new object an ACL.
             "PutObjectAcl",
             "DeleteObject",
         ],
@@ -129,6 +129,7 @@ mod tests {
     #[test]
     fn a_grant_gives_its_permission_to_its_grantee_and_nothing_else() {
         let account = Grantee::Account("a".to_owned());
+
         for (grantee, account_a, account_b, anybody) in [
             (account, true, false, false),
             (Grantee::AuthenticatedUsers, true, true, false),
@@ -174,7 +175,7 @@ mod tests {
         let full = list(Grantee::AllUsers, Permission::FullControl);
         let by_bucket = granted_by_bucket(&full, AclRequester::Anybody);
         assert!(by_bucket.contains(&"ListBucket") && by_bucket.contains(&"PutObject"));
-        // Versions are their bucket owner's to remove, and so is the bucket.
+        // An ACL cannot allow deleting a version or the bucket. That is reserved for the bucket's owner.
         for other in ["DeleteObjectVersion", "DeleteBucket", "GetObject"] {
             assert!(!by_bucket.contains(&other), "{other}");
         }

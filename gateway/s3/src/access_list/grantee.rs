@@ -1,4 +1,4 @@
-//! How requests name grantees.
+//! Parses the grantees of an ACL, which are accounts or predefined groups.
 
 use crate::error::{ErrorCode, S3Error};
 use ringfort_types::access_list::Grantee;
@@ -29,7 +29,8 @@ pub fn group_uri(grantee: &Grantee) -> Option<&'static str> {
 /// The grantee identified by `kind` (`id`, `uri` or `emailAddress`), in a header or a document.
 ///
 /// # Errors
-/// `InvalidArgument`, `UnresolvableGrantByEmailAddress`: accounts have no email address.
+/// `UnresolvableGrantByEmailAddress` for an email address, because accounts have none. `InvalidArgument` for any other invalid
+/// grantee.
 pub fn grantee(kind: &str, value: &str) -> Result<Grantee, S3Error> {
     if kind.eq_ignore_ascii_case("emailAddress") {
         return Err(ErrorCode::UnresolvableGrantByEmailAddress.into());

@@ -14,7 +14,7 @@ use http::HeaderMap;
 use ringfort_types::access_list::{AccessList, Grant, Grantee, Permission};
 use std::fmt;
 
-/// The header that names a canned list.
+/// The header that selects a canned (predefined) ACL.
 pub const CANNED: &str = "x-amz-acl";
 const GRANT: &str = "x-amz-grant-";
 const GRANT_HEADERS: [(&str, Permission); 5] = [
@@ -27,7 +27,7 @@ const GRANT_HEADERS: [(&str, Permission); 5] = [
 /// S3's limit on the grants in one ACL.
 const GRANTS_MAX: usize = 100;
 
-/// The list that a request asks for.
+/// The ACL that a request asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestedAcl {
     /// A canned ACL.
@@ -36,7 +36,7 @@ pub enum RequestedAcl {
     Grants(Vec<Grant>),
 }
 
-/// S3's canned lists (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
+/// S3's predefined ACLs (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CannedAcl {
     /// Only the owner has access.
@@ -47,7 +47,7 @@ pub enum CannedAcl {
     PublicReadWrite,
     /// Anyone with an access key may read.
     AuthenticatedRead,
-    /// For images of Amazon's virtual machines.
+    /// Lets Amazon EC2 read machine images. Ringfort does not support this.
     AwsExecRead,
     /// The bucket's owner may read.
     BucketOwnerRead,
@@ -93,7 +93,7 @@ impl CannedAcl {
         found.ok_or_else(|| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
     }
 
-    /// What it grants besides full control for the owner.
+    /// Returns the grants of this canned ACL, apart from the owner's full control.
     fn grants(self, bucket_owner: &str) -> Result<Vec<(Grantee, Permission)>, S3Error> {
         let owner = || Grantee::Account(bucket_owner.to_owned());
         Ok(match self {
@@ -116,10 +116,11 @@ impl CannedAcl {
 }
 
 impl RequestedAcl {
-    /// What the headers ask for; `None`: nothing.
+    /// Parses `x-amz-acl` and the `x-amz-grant-*` headers. Returns `None` if the request has none of them.
     ///
     /// # Errors
-    /// `InvalidArgument`, `UnresolvableGrantByEmailAddress`; `InvalidRequest` for both kinds at once.
+    /// `InvalidArgument` or `UnresolvableGrantByEmailAddress` for an invalid value. `InvalidRequest` if the request has both a
+    /// canned ACL and grants.
     pub fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         let mut grants = Vec::new();
         let mut names_grants = false;
@@ -140,6 +141,7 @@ impl RequestedAcl {
                 });
             }
         }
+
         match headers.get(CANNED) {
             Some(_) if names_grants => Err(S3Error::invalid_request(
                 "Specifying both Canned ACLs and Header Grants is not allowed",
@@ -152,7 +154,7 @@ impl RequestedAcl {
         }
     }
 
-    /// Whether this is the ACL that applies when the bucket owner owns everything.
+    /// Returns whether the ACL only gives the owner full control. That is what applies anyway in a bucket with ACLs disabled.
     #[must_use]
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
@@ -194,7 +196,7 @@ impl RequestedAcl {
         Ok(AccessList::new(owner, grants))
     }
 
-    /// Whether it grants anything to the public.
+    /// Returns whether the ACL grants anything to the public.
     #[must_use]
     pub fn is_public(&self) -> bool {
         match self {
@@ -206,7 +208,7 @@ impl RequestedAcl {
         }
     }
 
-    /// The accounts that it names.
+    /// Returns the accounts that the ACL names in explicit grants.
     pub fn accounts(&self) -> impl Iterator<Item = &str> {
         let grants = match self {
             Self::Canned(_) => &[][..],
@@ -241,7 +243,8 @@ impl fmt::Display for RequestedAcl {
     }
 }
 
-/// The headers that ask for these grants, each with its grantees: `id` or `uri`, and the name.
+/// Converts grants to `x-amz-grant-*` headers. Yields each header's name with its grantees, which are `("id", account)` or
+/// `("uri", group)`.
 pub fn grant_headers(
     grants: &[Grant],
 ) -> impl Iterator<Item = (&'static str, Vec<(&'static str, &str)>)> {
@@ -289,8 +292,8 @@ pub const fn takes_list(operation: Operation) -> bool {
     )
 }
 
-/// S3's error if the bucket owner owns everything. Applications that always send an ACL retry without one on these codes
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
+/// Returns the error for setting an ACL in a bucket that has ACLs disabled. Applications that always send an ACL retry without
+/// one on these codes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
 #[must_use]
 pub fn no_access_list(operation: Operation) -> S3Error {
     match operation {

@@ -71,6 +71,7 @@ fn a_canned_list_gives_its_owner_all_and_others_what_its_name_says() {
         grants
     };
     let read = |grantee| vec![grant(grantee, Permission::Read)];
+
     assert_eq!(others("private", "me"), []);
     assert_eq!(others("public-read", "me"), read(Grantee::AllUsers));
     assert_eq!(
@@ -85,6 +86,7 @@ fn a_canned_list_gives_its_owner_all_and_others_what_its_name_says() {
     );
     assert_eq!(others("public-read-write", "me").len(), 2);
     assert_eq!(others("log-delivery-write", "me").len(), 2);
+
     let images = RequestedAcl::Canned(CannedAcl::AwsExecRead).list("me", "me");
     assert_eq!(images.unwrap_err().code, ErrorCode::NotImplemented);
 }

@@ -1,4 +1,5 @@
-//! The state machine: header line, data and CRLF for each chunk, then the trailer.
+//! The state machine that decodes an `aws-chunked` body. It reads a header line, data and CRLF for each chunk, and then the
+//! trailer.
 
 use super::header_line::{ChunkHeader, LINE_BYTES_MAX, malformed};
 use super::trailer::{TrailerSection, Trailers};
@@ -19,7 +20,7 @@ pub enum ChunkFraming {
     UnsignedWithTrailer(Option<ChecksumAlgorithm>),
 }
 
-/// Decodes one body.
+/// Decodes one `aws-chunked` request body.
 pub struct ChunkedDecoder {
     signer: Option<ChunkSigner>,
     trailer: Option<TrailerSection>,
@@ -27,7 +28,8 @@ pub struct ChunkedDecoder {
     decoded_length: u64,
     decoded: u64,
     chunks_seen: u64,
-    /// The number and size of a chunk below the minimum size, which must be the last one with data.
+    /// The number and size of a signed chunk that was below the minimum size. Only the last chunk with data may be that short, so
+    /// any further data is an error.
     short_chunk: Option<(u64, u64)>,
     hasher: Sha256,
 }
@@ -49,7 +51,7 @@ enum State {
     Trailer,
     Done {
         trailers: Trailers,
-        /// Optional bytes that may still follow: all of them or none.
+        /// The unread part of an optional empty line after the trailer. The client must send the whole line or none of it.
         rest: &'static [u8],
     },
     Refused(S3Error),
@@ -57,7 +59,8 @@ enum State {
 
 const EMPTY_LINE: &[u8] = b"\r\n";
 
-/// Chunks below this would cost a signature for little data; S3 allows one, the last.
+/// The minimum size of a signed chunk, except for the last one with data. Smaller chunks would cost a signature check for little
+/// data.
 const SIGNED_CHUNK_BYTES_MIN: u64 = 8192;
 
 impl ChunkedDecoder {
@@ -88,7 +91,7 @@ impl ChunkedDecoder {
     /// Consumes raw bytes and appends the data in them to `data`, without copying it.
     ///
     /// # Errors
-    /// S3's error for a body that is not as announced; every later call returns it again.
+    /// S3's error for a body that is malformed or does not match its headers. Every later call returns the same error.
     pub fn push(&mut self, mut input: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
         if let State::Refused(error) = &self.state {
             return Err(error.clone());
@@ -102,7 +105,7 @@ impl ChunkedDecoder {
         Ok(())
     }
 
-    /// Ends the body.
+    /// Checks that the body is complete, and returns its trailer.
     ///
     /// # Errors
     /// `IncompleteBody` if the body is truncated, or an earlier error.
@@ -130,12 +133,15 @@ impl ChunkedDecoder {
                     signature: *signature,
                 };
             }
+
             if self.signer.is_some() {
                 self.hasher.update(&piece);
             }
             data.push(piece);
             return Ok(());
         }
+
+        // Everything but a chunk's data is framing, which is parsed one byte at a time.
         let byte = input.get_u8();
         match &mut self.state {
             State::Line(line) if byte == b'\n' => {
@@ -144,7 +150,7 @@ impl ChunkedDecoder {
                 let header = ChunkHeader::parse(line, self.signer.is_some())?;
                 self.begin_chunk(&header)?;
             }
-            // One more for the CR.
+            // The buffer may exceed the limit by one byte, because it also holds the line's CR.
             State::Line(line) if line.len() > LINE_BYTES_MAX => return Err(malformed()),
             State::Line(line) => line.push(byte),
             State::DataCr { signature } if byte == b'\r' => {
@@ -166,7 +172,7 @@ impl ChunkedDecoder {
             }
             State::Trailer => self.push_trailer(byte)?,
             State::Done { rest, .. } if rest.first() == Some(&byte) => *rest = &rest[1..],
-            // Bytes after the end are as wrong as bytes out of place.
+            // This refuses a misplaced byte, and also any byte after the end of the body.
             _ => return Err(malformed()),
         }
         Ok(())
@@ -178,7 +184,7 @@ impl ChunkedDecoder {
             if self.decoded != self.decoded_length {
                 return Err(wrong_length());
             }
-            // The last chunk is signed too, over no data.
+            // The final, empty chunk has a signature too.
             self.check_chunk(signature)?;
             self.state = if self.trailer.is_some() {
                 State::Trailer
@@ -187,11 +193,14 @@ impl ChunkedDecoder {
             };
             return Ok(());
         }
+
+        // More data follows, so an earlier short chunk was not the last one.
         if let Some((chunk, size)) = self.short_chunk {
             return Err(S3Error::new(ErrorCode::InvalidChunkSizeError)
                 .with_extra("Chunk", chunk.to_string())
                 .with_extra("BadChunkSize", size.to_string()));
         }
+
         self.decoded = self
             .decoded
             .checked_add(header.size)
@@ -201,6 +210,7 @@ impl ChunkedDecoder {
         if self.signer.is_some() && header.size < SIGNED_CHUNK_BYTES_MIN {
             self.short_chunk = Some((self.chunks_seen, header.size));
         }
+
         self.state = State::Data {
             remaining: header.size,
             signature,
@@ -237,7 +247,7 @@ impl ChunkedDecoder {
     }
 }
 
-/// The announced length counts the data, not the body on the wire.
+/// Returns the error for a body whose decoded data does not have the announced length. Chunk framing does not count.
 fn wrong_length() -> S3Error {
     S3Error::with_message(
         ErrorCode::IncompleteBody,

@@ -16,7 +16,7 @@ const SIZE_DIGITS_MAX: usize = 16;
 pub(super) const LINE_BYTES_MAX: usize = SIZE_DIGITS_MAX + SIGNATURE_FIELD.len() + 64;
 
 impl ChunkHeader {
-    /// Reads a line without its CRLF. The form is exact: no sign, no blank, no other extension.
+    /// Parses a header line without its CRLF. Refuses a sign, white space, and any chunk extension other than the signature.
     pub(super) fn parse(line: &[u8], is_signed: bool) -> Result<Self, S3Error> {
         let digits = line.iter().take_while(|b| b.is_ascii_hexdigit()).count();
         let (size, extension) = line.split_at(digits);
@@ -51,7 +51,7 @@ fn hex_value(digit: u8) -> u8 {
     }
 }
 
-/// The error for anything that is not a chunk.
+/// Returns the error for a body whose chunk framing is invalid or truncated.
 pub(super) fn malformed() -> S3Error {
     S3Error::with_message(
         ErrorCode::IncompleteBody,

@@ -1,10 +1,13 @@
 //! Decodes `aws-chunked` bodies as the bytes arrive: chunks, their signatures, and the trailer.
 //!
-//! Promises: bounded memory whatever arrives (a line, a trailer section); a body that is not exactly as announced fails at or
-//! before [`ChunkedDecoder::finish`]. A chunk's data is returned before its signature is checked, because the signature precedes
-//! the data but covers all of it: callers must not commit to the data until `finish` succeeds. After an error, a decoder always
-//! fails.
-//! Forms: <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
+//! The decoder buffers at most one header line or one trailer section, so its memory is bounded. A body that does not match its
+//! headers fails in [`ChunkedDecoder::finish`] at the latest. After an error, every further call fails.
+//!
+//! A chunk's signature can only be checked once all its data has arrived, but the data is returned as it arrives. So callers must
+//! not commit the data until `finish` succeeds.
+//!
+//! The format is described in <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and
+//! `sigv4-streaming-trailers.html`.
 
 mod decoder;
 mod header_line;

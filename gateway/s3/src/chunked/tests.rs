@@ -1,4 +1,4 @@
-//! Bodies in chunks, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests of valid and invalid `aws-chunked` bodies. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 use super::{ChunkFraming, ChunkedDecoder, Trailers};
 use crate::checksum::{ChecksumAlgorithm, Hasher};
@@ -47,7 +47,7 @@ fn decode_signed_trailer(body: &[u8], length: u64) -> Result<(Vec<u8>, Trailers)
     )
 }
 
-/// minio-go over https, byte for byte.
+/// The body is exactly what minio-go sends over HTTPS.
 #[test]
 fn an_unsigned_trailer_may_end_with_one_more_empty_line() {
     let body = b"10\r\nHello, Ringfort!\r\n0\r\nx-amz-checksum-crc32:ExPmgA==\n\r\n\r\n";
@@ -69,7 +69,7 @@ fn check_refused(result: Result<(Vec<u8>, Trailers), S3Error>, code: ErrorCode) 
     error
 }
 
-/// Signed chunks and the last, empty one; and the last signature.
+/// Encodes and signs the chunks, followed by the final empty chunk. Returns the body and the last signature.
 fn signed_chunks(chunks: &[&[u8]]) -> (Vec<u8>, String) {
     let mut previous = hex::encode(SEED);
     let mut body = Vec::new();
@@ -138,7 +138,7 @@ fn boto3s_form_is_read() {
     assert_eq!(decode_unsigned(b"0\r\n\r\n", 0).unwrap().0, b"");
 }
 
-/// The Java SDK signs chunks of 128 KiB; some others set the trailer's signature off with an empty line.
+/// The Java SDK signs chunks of 128 KiB. Some other clients put an empty line before the trailer's signature.
 #[test]
 fn signed_forms_are_read() {
     let chunk = vec![b'a'; 128 * 1024];
@@ -275,10 +275,12 @@ fn a_wrong_chunk_signature_does_not_match() {
             "{at}"
         );
     }
+
     let mut body = good.clone();
     body[5000] ^= 1;
     check_refused(decode_signed(&body, 9004), ErrorCode::SignatureDoesNotMatch);
-    // Chunks of one body in another order do not chain.
+
+    // Swapping two chunks breaks the chain of signatures.
     let (first, second) = (vec![b'a'; 9000], vec![b'b'; 9000]);
     let body = signed(&[&first, &second]);
     let line = 4 + 17 + 64 + 2;
@@ -312,6 +314,7 @@ fn row_45_odd_sizes_are_refused() {
             ErrorCode::IncompleteBody,
         );
     }
+
     check_refused(
         decode_unsigned(&[b'0'; 100_000], 5),
         ErrorCode::IncompleteBody,
@@ -465,7 +468,7 @@ fn a_refused_decoder_refuses_for_ever() {
     assert_eq!(decoder.finish().unwrap_err(), first);
 }
 
-/// The body cut at these points, in order.
+/// Splits the body at the given points, and returns the pieces in order.
 fn cut<'a>(body: &'a [u8], cuts: &[proptest::sample::Index]) -> Vec<&'a [u8]> {
     let mut points: Vec<usize> = cuts
         .iter()
@@ -515,7 +518,7 @@ proptest! {
         let framing = ChunkFraming::SignedWithTrailer(streaming_signer(SEED), CRC32);
         let decoded = decode_in(framing, length, &cut(&body, &cuts));
         match decoded {
-            // Hex digits and trailer names are read in either case: the meaning is the same.
+            // A changed body may be accepted only if it differs in case, which hex digits and trailer names ignore.
             Ok((data, trailers)) => {
                 prop_assert!(body.eq_ignore_ascii_case(&good));
                 prop_assert_eq!(data, [first, last].concat());

@@ -1,4 +1,4 @@
-//! The trailer: the lines after the last chunk. S3 defines a checksum and the signature over it.
+//! Parses the trailer: the lines after a body's last chunk. S3 allows a checksum there, and a signature of that checksum.
 
 use crate::checksum::{ChecksumAlgorithm, ChecksumValue};
 use crate::error::{ErrorCode, S3Error};
@@ -6,11 +6,11 @@ use crate::error::{ErrorCode, S3Error};
 /// The contents of the trailer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trailers {
-    /// The checksum that `x-amz-trailer` announced, and no other.
+    /// The checksum in the trailer. Its algorithm is always the one that `x-amz-trailer` announced.
     pub checksum: Option<ChecksumValue>,
 }
 
-/// The whole section, line ends included, may have this many bytes.
+/// The maximum size of the trailer section, including line ends.
 const SECTION_BYTES_MAX: usize = 8 * 1024;
 
 const SIGNATURE_NAME: &str = "x-amz-trailer-signature";
@@ -22,7 +22,7 @@ pub(super) struct TrailerSection {
     line: Vec<u8>,
     bytes_seen: usize,
     checksum: Option<ChecksumValue>,
-    /// The lines as they were signed.
+    /// The trailer's lines in the form that the signature covers: `name:value\n`.
     canonical: Vec<u8>,
     signature: Option<[u8; 32]>,
     has_blank: bool,
@@ -80,9 +80,12 @@ impl TrailerSection {
         let text = std::str::from_utf8(line).map_err(|_| malformed())?;
         let (name, value) = text.split_once(':').ok_or_else(malformed)?;
         let (name, value) = (name.to_ascii_lowercase(), value.trim_matches([' ', '\t']));
+
+        // The signature must be the last line.
         if self.signature.is_some() {
             return Err(malformed());
         }
+
         if self.is_signed && name == SIGNATURE_NAME {
             let mut signature = [0; 32];
             hex::decode_to_slice(value, &mut signature)
@@ -90,6 +93,7 @@ impl TrailerSection {
             self.signature = Some(signature);
             return Ok(());
         }
+
         let algorithm = ChecksumAlgorithm::from_header_name(&name)
             .filter(|algorithm| {
                 self.announced == Some(*algorithm) && self.checksum.is_none() && !self.has_blank

@@ -1,4 +1,5 @@
-//! What the fields of a form ask for. Each is treated as the equivalent header, so that a form upload works like any other.
+//! Interprets the fields of a form upload. They are converted to the equivalent headers, so that the upload works like a
+//! PutObject.
 
 use super::{malformed, missing};
 use crate::error::{ErrorCode, S3Error};
@@ -15,7 +16,7 @@ use http::{HeaderMap, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use ringfort_types::id::ObjectKey;
 
-/// Replaced by the file's name in every field.
+/// The placeholder in field values that is replaced by the uploaded file's name.
 const FILE_NAME: &str = "${filename}";
 /// The most bytes that substituting the file name may add, across all fields.
 const WRITTEN_BYTES_MAX: usize = 64 * 1024;
@@ -28,9 +29,10 @@ const OF_SIGNATURE: [&str; 6] = [
     "x-amz-date",
     "x-amz-signature",
 ];
-/// Fields with the URL that a browser is sent to, by precedence.
+/// The fields that can hold the URL to redirect to after an upload. The first one present is used.
 const REDIRECTS: [&str; 2] = ["success_action_redirect", "redirect"];
-/// Headers of the request that only restrict what happens, or identify the requester. No policy covers the others.
+/// The HTTP headers of a form upload that take effect. They only restrict the upload or identify the requester. Other headers do
+/// not, because the signed policy covers only the form's fields.
 const KEPT: [&str; 10] = [
     "host",
     "if-match",
@@ -50,14 +52,14 @@ pub struct PostForm {
     fields: Vec<(String, String)>,
 }
 
-/// The answer that a browser gets for a stored file.
+/// The response to a successful form upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SuccessAction {
     /// A redirect to this URL.
     Redirect(String),
-    /// 200 or 204.
+    /// An empty response with this status: 200 or 204.
     Empty(u16),
-    /// 201 and a document.
+    /// Status 201 with an XML document that describes the new object.
     Document,
 }
 
@@ -66,6 +68,7 @@ impl PostForm {
         // Some browsers send the whole path.
         let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
         let encoded_name = encoded_key(file_name);
+
         let mut fields: Vec<(String, String)> = Vec::with_capacity(sent.len());
         let mut bytes = 0;
         for (name, value) in sent {
@@ -85,6 +88,7 @@ impl PostForm {
                 true => value.replace(FILE_NAME, file_name),
                 false => value,
             };
+
             match fields.iter_mut().find(|(known, _)| *known == name) {
                 None => fields.push((name, value)),
                 Some((_, joined)) if may_repeat(&name) => joined.extend([",", &value]),
@@ -113,10 +117,10 @@ impl PostForm {
         fields.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Where the file goes.
+    /// Returns the key under which the file is stored.
     ///
     /// # Errors
-    /// `InvalidArgument` without a key; as [`object_key`].
+    /// `InvalidArgument` if the `key` field is missing or empty, and the errors of [`object_key`].
     pub fn key(&self) -> Result<ObjectKey, S3Error> {
         let key = self.get("key").filter(|key| !key.is_empty());
         object_key(key.ok_or_else(|| missing("key"))?.to_owned())
@@ -125,7 +129,8 @@ impl PostForm {
     /// The headers of an equivalent PutObject. `request` holds the headers that the form was sent with.
     ///
     /// # Errors
-    /// `InvalidArgument` for a field that cannot be a header, or means nothing here; also the errors for invalid tags.
+    /// `InvalidArgument` for a field that is not a valid header, is not allowed in a form, or contradicts another value. Invalid
+    /// tags get their usual errors.
     pub fn headers(&self, request: &HeaderMap) -> Result<HeaderMap, S3Error> {
         let mut headers = HeaderMap::new();
         for name in KEPT {
@@ -133,6 +138,7 @@ impl PostForm {
                 headers.append(name, value.clone());
             }
         }
+
         for (name, value) in self.iter() {
             let refused = |why: &'static str| S3Error::invalid_argument(why, name, value);
             let header = match name {
@@ -169,6 +175,7 @@ impl PostForm {
                 _ if STORED.contains(&name) || name.starts_with("x-amz-") => name,
                 _ => continue,
             };
+
             let cannot = || refused("This field cannot be used as a header");
             let field = HeaderName::from_bytes(header.as_bytes()).map_err(|_| cannot())?;
             let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| cannot())?;
@@ -176,11 +183,12 @@ impl PostForm {
                 headers.insert(field, value);
             }
         }
+
         refuse_lost_protection(request, &headers)?;
         Ok(headers)
     }
 
-    /// The answer that the browser should get. An invalid address counts as absent, as on S3.
+    /// Returns the response that the form asks for after a successful upload. An invalid redirect URL is ignored, as on S3.
     #[must_use]
     pub fn success(&self, bucket: &str, key: &str, etag: &str) -> SuccessAction {
         let address = REDIRECTS.iter().find_map(|name| self.get(name));
@@ -195,17 +203,17 @@ impl PostForm {
     }
 }
 
-/// Whether a field can only keep an upload from happening.
+/// Returns whether a field is a precondition, which can prevent an upload but cannot change it.
 fn is_restriction(name: &str) -> bool {
     CONDITIONS.contains(&name) || name == "x-amz-expected-bucket-owner"
 }
 
-/// Refuses a header of the request that asks for encryption, a lock or the like, unless a field says the same. No policy covers
-/// it, so it cannot take effect.
+/// Refuses an HTTP header that asks for protection, such as encryption or a lock, unless a form field has the same value. The
+/// signed policy does not cover headers, so the header alone would silently have no effect.
 fn refuse_lost_protection(request: &HeaderMap, effective: &HeaderMap) -> Result<(), S3Error> {
     for (name, value) in request {
         let feature = name.as_str().strip_prefix("x-amz-");
-        // Without the header, the object is private.
+        // Ignoring an ACL header is safe, because the object then stays private.
         let is_access = feature.is_some_and(|it| it == "acl" || it.starts_with("grant-"));
         let is_lost = !value.is_empty() && !effective.get_all(name).iter().any(|it| it == value);
         if feature.is_some_and(asks_for_protection) && !is_access && is_lost {
@@ -217,7 +225,8 @@ fn refuse_lost_protection(request: &HeaderMap, effective: &HeaderMap) -> Result<
     Ok(())
 }
 
-/// Whether repeats of a field are joined by commas, as on S3. A field that controls the upload has one value.
+/// Returns whether a field may be repeated. If so, its values are joined with commas, as on S3. Fields that control the upload
+/// may not.
 fn may_repeat(name: &str) -> bool {
     const SINGLE: [&str; 7] = [
         "acl",
@@ -273,7 +282,7 @@ pub fn encoded_key(key: &str) -> String {
     percent_encode(key.as_bytes(), KEPT).to_string()
 }
 
-/// The document that says where a file is. S3 writes it without a namespace.
+/// Writes the `PostResponse` document, which describes the uploaded object. As on S3, it has no namespace.
 #[must_use]
 pub fn write_posted(location: &str, bucket: &str, key: &str, etag: &str) -> String {
     let etag = format!("\"{etag}\"");
@@ -316,10 +325,12 @@ pub(super) mod tests {
             ("x-amz-signature", "s"),
             ("submit", "go"),
         ]);
+
         let mut request = HeaderMap::new();
         request.insert("host", "h".parse().unwrap());
         request.insert("content-type", "multipart/form-data".parse().unwrap());
         request.insert("x-amz-meta-unsigned", "x".parse().unwrap());
+
         let headers = form.headers(&request).unwrap();
         let mut shown: Vec<String> = headers
             .iter()
@@ -383,6 +394,7 @@ pub(super) mod tests {
     fn a_browser_is_sent_on_only_to_an_address() {
         let told = |fields: &[(&str, &str)]| form(fields).success("bkt", "a b", "e");
         let to = |address: &str| told(&[("success_action_redirect", address)]);
+
         for (address, owed) in [
             (
                 "https://a.test/x",
@@ -404,6 +416,7 @@ pub(super) mod tests {
         ] {
             assert_eq!(to(none), SuccessAction::Empty(204), "{none}");
         }
+
         assert_eq!(
             told(&[("success_action_status", "200")]),
             SuccessAction::Empty(200)

@@ -1,4 +1,4 @@
-//! The file in a form's body, and where it ends. Its bytes pass without a copy.
+//! Extracts the file from a form's body, by finding the delimiter that ends it. The file's bytes are passed on without copying.
 
 use super::malformed;
 use super::reader::delimiter;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use memchr::memrchr;
 
-/// What may follow the file: fields that S3 ignores, such as the form's button.
+/// The maximum number of bytes after the file. Browsers may send more fields there, such as the submit button, which S3 ignores.
 pub const BEHIND_BYTES_MAX: usize = 20 * 1024;
 
 /// Reads the part of the body that follows the fields.
@@ -16,13 +16,13 @@ pub struct FileReader {
     /// The length of the partial delimiter at the end of the input so far. Those bytes belong to the file if the rest of the
     /// delimiter does not follow.
     held: usize,
-    /// What followed the delimiter; `None`: it has not arrived yet.
+    /// Tracks the input after the file's closing delimiter. `None` until that delimiter has arrived.
     behind: Option<TrailingState>,
 }
 
 #[derive(Default)]
 struct TrailingState {
-    /// A line end, or two hyphens.
+    /// The first two bytes after the delimiter, which must be CRLF or `--`.
     first: Vec<u8>,
     bytes: usize,
 }
@@ -46,7 +46,10 @@ impl FileReader {
         if let Some(behind) = &mut self.behind {
             return behind.take(&input);
         }
+
         let delimiter = self.delimiter.needle();
+
+        // The previous input ended with what may be the start of the delimiter. See whether this input continues it.
         if self.held > 0 {
             let awaited = &delimiter[self.held..];
             let pairs = awaited.iter().zip(&input);
@@ -65,6 +68,7 @@ impl FileReader {
             data.push(Bytes::copy_from_slice(&delimiter[..self.held]));
             self.held = 0;
         }
+
         if let Some(end) = self.delimiter.find(&input) {
             let behind = input.split_off(end);
             if !input.is_empty() {
@@ -73,6 +77,8 @@ impl FileReader {
             let first = self.behind.insert(TrailingState::default());
             return first.take(&behind[delimiter.len()..]);
         }
+
+        // If the input ends with the start of a delimiter, hold those bytes back until more input arrives.
         let last = input.len().saturating_sub(delimiter.len() - 1);
         if let Some(at) = memrchr(b'\r', &input[last..]) {
             let begun = &input[last + at..];
@@ -90,7 +96,7 @@ impl FileReader {
     /// Checks the end of the body.
     ///
     /// # Errors
-    /// `MalformedPOSTRequest` if the file has not ended. None of it may be kept then.
+    /// `MalformedPOSTRequest` if the file's closing delimiter is missing. The caller must then discard the file.
     pub fn finish(&self) -> Result<(), S3Error> {
         match &self.behind {
             Some(behind) if behind.first.len() == 2 => Ok(()),

@@ -1,7 +1,7 @@
 //! Uploads by an HTML form (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>).
 //!
-//! Pure. `reader` parses the fields at the start of the body, `file` finds the end of the file after them, `fields` says what
-//! they ask for, and `policy` whether the signed policy allows it. Each reads a byte once.
+//! `reader` parses the fields at the start of the body, and `file` extracts the file that follows them. `fields` interprets the
+//! fields, and `policy` checks them against the signed policy. The body is parsed in a single pass, and without IO.
 
 mod fields;
 mod file;

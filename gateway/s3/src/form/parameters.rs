@@ -1,6 +1,6 @@
 //! Parameters after a header's value: `; name="text"; other=text` (RFC 9110, 5.6.6).
 
-/// Parses them, with names in lower case; `None` if the text is malformed.
+/// Parses parameters such as `; name="text"` into lower-case names and their values. Returns `None` if the text is malformed.
 pub(super) fn parameters(mut rest: &str) -> Option<Vec<(String, String)>> {
     let mut found = Vec::new();
     while let Some(next) = rest.trim_start().strip_prefix(';') {
@@ -22,14 +22,15 @@ pub(super) fn parameters(mut rest: &str) -> Option<Vec<(String, String)>> {
     rest.trim().is_empty().then_some(found)
 }
 
-/// The text up to the closing quote, and the rest.
+/// Reads a quoted string whose opening quote is already consumed. Returns the unescaped text, and the input after the closing
+/// quote.
 fn unquoted(quoted: &str) -> Option<(String, &str)> {
     let mut text = String::new();
     let mut chars = quoted.char_indices().peekable();
     while let Some((at, c)) = chars.next() {
         match c {
             '"' => return Some((text, &quoted[at + 1..])),
-            // Only these two are ever escaped: a Windows path has backslashes of its own.
+            // A backslash escapes only `"` and `\`. Other backslashes are kept, because Windows paths contain them.
             '\\' => {
                 let escaped = chars.next_if(|(_, next)| matches!(next, '"' | '\\'));
                 text.push(escaped.map_or('\\', |(_, next)| next));

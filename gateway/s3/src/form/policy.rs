@@ -30,14 +30,15 @@ struct Condition {
     shown: String,
 }
 
-/// Names are case-sensitive here, as on S3.
+/// The JSON document of a policy. Its property names are case-sensitive, as on S3.
 #[derive(Deserialize)]
 struct Document {
     expiration: Option<String>,
     conditions: Option<Vec<Value>>,
 }
 
-/// Fields that need no condition, besides checksums, which can only get a file refused.
+/// The fields that a form may have even if its policy has no condition for them. Checksum fields are exempt too, because they can
+/// only cause an upload to be refused.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 /// The field whose value `starts-with` treats as a comma-separated list.
 const LISTS: &str = "content-type";
@@ -79,6 +80,7 @@ impl PostPolicy {
             });
             Ok(())
         };
+
         match condition {
             Value::Object(one) => match one.iter().next() {
                 Some((field, Value::String(value))) if one.len() == 1 => push(field, false, value),
@@ -121,6 +123,7 @@ impl PostPolicy {
         if now_ms >= self.expires_ms {
             return Err(denied("Policy expired."));
         }
+
         // The bucket is the one that the form was sent to, whatever a field says.
         let value_of = |name: &str| match name {
             "bucket" => Some(bucket),
@@ -136,6 +139,8 @@ impl PostPolicy {
                 condition.shown
             )));
         }
+
+        // The policy must have a condition for the bucket, and for every field that is not exempt.
         let is_named = |name: &str| self.conditions.iter().any(|it| it.field == name);
         let is_free = |name: &str| {
             let starts = ["x-ignore-", "x-amz-checksum-"];
@@ -162,7 +167,7 @@ impl Condition {
     }
 }
 
-/// Some libraries write numbers as text.
+/// Reads a JSON number, or a string that holds one, because some libraries quote their numbers.
 fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
@@ -221,6 +226,7 @@ mod tests {
             let owed = Err(ErrorCode::InvalidPolicyDocument);
             assert_eq!(read(document), owed, "{document:.99}");
         }
+
         for condition in [
             "{}",
             r#"{"a": "b", "c": "d"}"#,

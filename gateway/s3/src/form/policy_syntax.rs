@@ -5,6 +5,7 @@ pub(super) fn to_strict_json(policy: &[u8]) -> Vec<u8> {
     let mut json = Vec::with_capacity(policy.len());
     let mut bytes = policy.iter().copied();
     let mut is_in_string = false;
+
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' if is_in_string => {

@@ -11,7 +11,7 @@ use memchr::memmem;
 
 /// S3's limit on the bytes before the file.
 const FIELDS_BYTES_MAX: usize = 20 * 1024;
-/// RFC 2046, 5.1.1.
+/// The maximum length of a multipart boundary (RFC 2046, 5.1.1).
 const BOUNDARY_BYTES_MAX: usize = 70;
 
 /// The boundary between a form's parts, from its Content-Type.
@@ -44,17 +44,17 @@ fn no_file() -> S3Error {
     )
 }
 
-/// The delimiter between two parts. Its only line end is the one at its start.
+/// Returns the delimiter between two parts of a form. It starts with CRLF, and contains no other line end.
 pub(super) fn delimiter(boundary: &str) -> Vec<u8> {
     format!("\r\n--{boundary}").into_bytes()
 }
 
-/// Consumes the body until the file begins.
+/// Parses the fields of a form upload, up to the start of the file.
 pub struct FormReader {
     delimiter: Vec<u8>,
     /// Input that is not parsed yet.
     buffer: BytesMut,
-    /// How many bytes of the buffer are known not to hold the start of a match.
+    /// The offset in `buffer` at which the current search resumes. No match starts before it.
     searched: usize,
     /// How many bytes have been parsed.
     taken: usize,
@@ -62,11 +62,11 @@ pub struct FormReader {
     fields: Vec<(String, String)>,
 }
 
-/// What the buffer begins with.
+/// What the parser expects next.
 enum FormToken {
     /// The first delimiter.
     Start,
-    /// A line end, or the two hyphens after the last part.
+    /// The two bytes after a delimiter: CRLF if another part follows, or `--` after the last part.
     Part,
     /// The headers of a part.
     Head,
@@ -80,7 +80,7 @@ impl FormReader {
     pub fn new(boundary: &str) -> Self {
         Self {
             delimiter: delimiter(boundary),
-            // The first delimiter begins the body, without a line end in front of it.
+            // The body's first delimiter has no CRLF before it. Supply one, so that all delimiters look alike.
             buffer: BytesMut::from(&b"\r\n"[..]),
             searched: 0,
             taken: 0,
@@ -143,6 +143,7 @@ impl FormReader {
                     }
                 }
             };
+
             let Some((len, next)) = step else {
                 self.check_size(self.taken + self.buffer.len())?;
                 return Ok(None);
@@ -154,7 +155,7 @@ impl FormReader {
         }
     }
 
-    /// What S3 answers to a body that ends before its file begins.
+    /// Returns the error for a body that ends before its file begins.
     #[must_use]
     pub fn refuse_end(&self) -> S3Error {
         malformed()
@@ -178,7 +179,7 @@ impl FormReader {
     }
 }
 
-/// What the headers of a part say.
+/// The field name and file name from a part's `Content-Disposition`.
 struct PartHeaders {
     name: String,
     file_name: String,
@@ -197,6 +198,7 @@ impl PartHeaders {
         if !kind.trim().eq_ignore_ascii_case("form-data") {
             return Err(malformed());
         }
+
         let (mut name, mut file_name) = (None, None);
         for (parameter, value) in parameters(rest).ok_or_else(malformed)? {
             let slot = match parameter.as_str() {
@@ -208,6 +210,7 @@ impl PartHeaders {
                 return Err(malformed());
             }
         }
+
         Ok(Self {
             name: name.filter(|name| !name.is_empty()).ok_or_else(malformed)?,
             file_name: file_name.unwrap_or_default(),

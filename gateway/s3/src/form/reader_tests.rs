@@ -1,4 +1,4 @@
-//! Whole forms, in one piece and byte by byte.
+//! Tests that parse whole forms, both in one piece and byte by byte.
 
 use super::super::file::FileReader;
 use super::*;
@@ -13,7 +13,7 @@ fn file(name: &str, text: &str) -> String {
     )
 }
 
-/// The form's key and file, from a body that comes in pieces of so many bytes.
+/// Parses `body` in pieces of `piece` bytes, and returns the form's key and file.
 fn read(body: &str, piece: usize) -> Result<(String, String), ErrorCode> {
     let (mut form, mut data) = (None, Vec::new());
     let (mut front, mut behind) = (FormReader::new("X"), FileReader::new("X"));
@@ -98,7 +98,7 @@ fn row_160_little_comes_before_the_file() {
     check(&of(20_000), Ok(("k", "")));
     check(&of(21_000), refused);
     check(&(field("x-ignore-a", "").repeat(10_000) + &end), refused);
-    // A file may be of any size, in one piece with the fields too.
+    // The size limit for fields does not apply to the file, even if both arrive in the same piece.
     let large = "y".repeat(100_000);
     let body = field("key", "k") + &file("f", &large) + "--X--";
     check(&body, Ok(("k", &large)));
@@ -112,6 +112,7 @@ fn row_161_only_a_form_is_a_form() {
         boundary(&headers).map_err(|error| error.code)
     };
     let long = format!("multipart/form-data; boundary={}", "x".repeat(71));
+
     for (value, owed) in [
         ("multipart/form-data; boundary=a", Ok("a".to_owned())),
         (

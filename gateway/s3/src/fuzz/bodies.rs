@@ -1,4 +1,4 @@
-//! Streamed bodies. What a parser makes of one must not depend on how the network cuts it.
+//! Fuzzes streamed bodies. A parser's result must not depend on how the network splits the body.
 
 use super::{NOW_MS, checked};
 use crate::checksum::ChecksumAlgorithm;
@@ -103,6 +103,7 @@ fn fuzz_forms() {
             ("x-amz-signature", &"0".repeat(64)),
         ]),
     ];
+
     let verifier = Verifier::new("us-east-1");
     fuzz("POST forms", &examples, |input| {
         let whole = checked(read_form(&[input]));

@@ -104,6 +104,7 @@ fn fuzz_locks() {
             object_lock::write_configuration(lock)
         },
     );
+
     let example = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2030-12-31T23:59:59.123Z</RetainUntilDate></Retention>";
     let examples = [example, &example.replace(".123", "")];
     round_trip(
@@ -116,6 +117,7 @@ fn fuzz_locks() {
                 .map_or("<Retention/>".to_owned(), object_lock::write_retention)
         },
     );
+
     let example = "<LegalHold><Status>ON</Status></LegalHold>";
     round_trip(
         "legal holds",
@@ -157,6 +159,7 @@ fn fuzz_bucket_settings() {
     fuzz("CreateBucket", &[example], |input| {
         checked(read_create_bucket::read_create_bucket(input))
     });
+
     let example = "<VersioningConfiguration><Status>Enabled</Status><MfaDelete>Disabled</MfaDelete></VersioningConfiguration>";
     fuzz("versioning", &[example], |input| {
         checked(read_versioning::read_versioning(
@@ -164,10 +167,12 @@ fn fuzz_bucket_settings() {
             crate::versioning::Versioning::Enabled,
         ))
     });
+
     let example = "<RestoreRequest><Days>2</Days><GlacierJobParameters><Tier>Bulk</Tier></GlacierJobParameters></RestoreRequest>";
     fuzz("RestoreObject", &[example], |input| {
         checked(crate::restore::read_restore_request(input))
     });
+
     fuzz(
         "fixed settings",
         &["<Root><Payer>Owner</Payer></Root>"],

@@ -51,7 +51,7 @@ fn to_text(parts: &Parts) -> String {
     lines.join("\n")
 }
 
-/// A changed request whose signature still holds must ask for the same thing.
+/// Fuzzes signed requests. If a mutated request still passes verification, it must mean the same as the original.
 fn check_signatures(name: &str, examples: &[String]) {
     let verifier = Verifier::new("us-east-1").allowing_version_2(Vec::new());
     let secret = Client::new("GET", "/").secret;
@@ -74,6 +74,7 @@ fn check_signatures(name: &str, examples: &[String]) {
             acl,
         ))
     };
+
     let signed = effect(examples[0].as_bytes()).unwrap();
     fuzz(name, examples, |input| {
         checked(effect(input)).map(|asked| assert_eq!(asked, signed))
@@ -116,6 +117,7 @@ fn fuzz_routes_and_parameters() {
         "PUT\n/bucket/a?x-amz-meta-a=b\nhost:s3.test\nx-amz-copy-source:bucket/b",
         "POST\n/bucket?delete\nhost:s3.test",
     ];
+
     let domains = ["s3.test".to_owned()];
     let read = |input: &[u8]| {
         let parts = to_request(input)?;
@@ -131,6 +133,7 @@ fn fuzz_routes_and_parameters() {
         paging::encodes_url(&query)?;
         headers::ResponseOverrides::from_query(&query).map(|it| it.apply(&mut HeaderMap::new()))
     };
+
     fuzz("routes and parameters", &examples, |input| {
         checked(read(input))
     });
@@ -151,6 +154,7 @@ fn fuzz_headers() {
         "if-none-match:\"a\"\nif-range:W/\"a\"\nif-modified-since:Fri, 24 May 2013 00:00:00 GMT",
         "content-type:multipart/form-data; boundary=\"a b\"\ncontent-length:10\nx-amz-decoded-content-length:5",
     ];
+
     let etag = ETag::from_text("a");
     let read = |sent: &HeaderMap| {
         let _ = condition::evaluate_read(
@@ -160,7 +164,7 @@ fn fuzz_headers() {
             UNIX_EPOCH,
         );
         let _ = condition::range_counts(sent, &etag);
-        // These reject some of the examples.
+        // These parsers reject some of the examples, so their errors are ignored.
         let _ = checked(condition::WriteCondition::parse(sent));
         let _ = form::boundary(sent);
         let _ = payload::body_length(sent, true);
@@ -179,6 +183,7 @@ fn fuzz_headers() {
         copy_source::CopySource::from_headers(sent)?;
         object_lock::from_headers(sent, NOW_MS)
     };
+
     fuzz("headers", &examples, |input| {
         checked(read(&to_headers(input)))
     });
@@ -256,6 +261,7 @@ fn fuzz_forwarded_headers() {
             "2001:db8::7",
         ),
     ];
+
     fuzz("forwarded headers", &examples, |input| {
         for (name, added, client) in appended {
             let mut sent = HeaderMap::new();

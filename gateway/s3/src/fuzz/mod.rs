@@ -1,4 +1,4 @@
-//! Fuzzing of the parsers that read what clients send. Targets for private parsers are beside those, and also named `fuzz_*`.
+//! Fuzzes the parsers that read what clients send. Private parsers have their `fuzz_*` tests in their own files.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod bodies;

@@ -1,11 +1,12 @@
-//! When something expires, and by which rule. The earliest rule wins; on a tie, the first.
+//! Computes when a version or an upload expires, and under which rule. The rule with the earliest time wins. On a tie, the first
+//! in the document wins.
 
 use super::{Expiration, Filter, Lifecycle, Rule};
 use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The day that rules count in. A 24-hour day begins at midnight UTC; only tests shorten it.
+/// The length of a day for lifecycle rules. Days last 24 hours and begin at midnight UTC, except in tests, which shorten them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LifecycleDay {
     ms: u64,
@@ -19,13 +20,13 @@ impl LifecycleDay {
         Self { ms: ms.max(1) }
     }
 
-    /// The number of the day that contains a time.
+    /// Returns the number of whole days between 1970 and `time_ms`.
     #[must_use]
     pub const fn of(self, time_ms: u64) -> u64 {
         time_ms / self.ms
     }
 
-    /// The first midnight after `time_ms` plus `days` days.
+    /// Adds `days` days to `time_ms`, and returns the next midnight after that.
     #[must_use]
     pub fn midnight_after(self, time_ms: u64, days: u32) -> u64 {
         let midnights = self.of(time_ms).saturating_add(u64::from(days) + 1);
@@ -33,14 +34,14 @@ impl LifecycleDay {
     }
 }
 
-/// What a rule can apply to.
+/// The properties of an object or a delete marker that a rule's filter tests.
 #[derive(Clone, Copy, Debug)]
 pub struct RuleSubject<'a> {
-    /// Its key.
+    /// The version's key.
     pub key: &'a str,
-    /// Its size in bytes; 0 for a delete marker.
+    /// The size in bytes, which is 0 for a delete marker.
     pub size: u64,
-    /// Its tags; `None` if unknown, in which case every tag filter is assumed to match.
+    /// The version's tags. `None` means that they are unknown, and then every tag filter is assumed to match.
     pub tags: Option<&'a Tags>,
 }
 
@@ -67,7 +68,7 @@ pub struct NoncurrentPosition {
 }
 
 impl NoncurrentPosition {
-    /// The position after the newest version, which was created at that time.
+    /// Returns the position of a key's newest noncurrent version. `made_ms` is when the current version was created.
     #[must_use]
     pub const fn newest(made_ms: u64) -> Self {
         Self {
@@ -76,7 +77,8 @@ impl NoncurrentPosition {
         }
     }
 
-    /// The position after an older version at this position.
+    /// Returns the position of the next older version. `made_ms` is when the version at this position was created, and `stays`
+    /// says whether it is kept. Only kept versions count as newer versions.
     #[must_use]
     pub fn next(self, made_ms: u64, stays: bool) -> Self {
         Self {
@@ -111,7 +113,7 @@ impl Filter {
 }
 
 impl Lifecycle {
-    /// When an object that is the newest version of its key expires.
+    /// Returns when a current object expires, given that it was created at `made_ms`. Returns `None` if no rule expires it.
     #[must_use]
     pub fn object_expires(
         &self,
@@ -127,7 +129,7 @@ impl Lifecycle {
         })
     }
 
-    /// When a delete marker that is its key's only version is removed.
+    /// Returns when the rules remove a delete marker that is the only version of its key.
     #[must_use]
     pub fn lone_marker_expires(
         &self,
@@ -143,7 +145,7 @@ impl Lifecycle {
         })
     }
 
-    /// When a noncurrent version (an object or a delete marker) is removed.
+    /// Returns when the rules remove a noncurrent version, which may be an object or a delete marker.
     #[must_use]
     pub fn older_expires(
         &self,
@@ -159,7 +161,8 @@ impl Lifecycle {
         })
     }
 
-    /// The earliest that a key's newest noncurrent version can expire, whatever its size and tags.
+    /// Returns the earliest time at which a key's newest noncurrent version could expire, assuming that all size and tag filters
+    /// match.
     #[must_use]
     pub fn any_older_expires(
         &self,
@@ -173,7 +176,7 @@ impl Lifecycle {
         })
     }
 
-    /// When an upload is aborted.
+    /// Returns when the rules abort an incomplete multipart upload.
     #[must_use]
     pub fn upload_expires(
         &self,
@@ -187,14 +190,15 @@ impl Lifecycle {
         })
     }
 
-    /// Whether a rule for this key asks for tags.
+    /// Returns whether any enabled rule for this key filters by tags.
     #[must_use]
     pub fn asks_for_tags(&self, key: &str) -> bool {
         let mut rules = self.enabled();
         rules.any(|rule| !rule.filter.tags.is_empty() && rule.filter.covers_key(key))
     }
 
-    /// The sorted key prefixes of the rules with this effect. None is a prefix of another.
+    /// Returns the sorted key prefixes of the enabled rules that satisfy `has_effect`. A prefix that a shorter one covers is left
+    /// out.
     #[must_use]
     pub fn prefixes(&self, has_effect: impl Fn(&Rule) -> bool) -> Vec<&str> {
         let rules = self.enabled().filter(|rule| has_effect(rule));

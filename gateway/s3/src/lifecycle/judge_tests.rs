@@ -52,7 +52,7 @@ fn told(fate: Option<ScheduledExpiry<'_>>) -> Option<(&str, u64)> {
     fate.map(|fate| (fate.rule.id.as_str(), fate.at_ms))
 }
 
-/// The example of the user guide, and both sides of a midnight.
+/// Checks the example from S3's user guide, and the times just before and at midnight.
 #[test]
 fn days_end_at_the_next_midnight() {
     for (made, days, expires) in [
@@ -147,7 +147,7 @@ fn an_older_version_goes_by_its_age_as_such_and_by_how_many_are_newer() {
     assert_eq!(expires(newest), None);
     let second = newest.next(at("2026-01-03T01:00:00Z"), true);
     assert_eq!(expires(second), Some(("r", at("2026-01-06T00:00:00Z"))));
-    // What goes itself keeps nothing.
+    // A version that is itself removed does not count as a newer version.
     assert_eq!(expires(newest.next(0, false)), None);
 }
 
@@ -181,7 +181,7 @@ fn only_keys_that_some_rule_is_for_are_looked_at() {
 }
 
 proptest::proptest! {
-    /// Nothing goes early: at least the days of the rule have passed, and at most one more.
+    /// An object expires after the rule's days have passed, and at most one day later.
     #[test]
     fn nothing_goes_before_its_days_have_passed(made in 0_u64..1 << 42, days in 1_u32..10_000) {
         let rules = of(vec![expiring("r", "", Expiration::Days(days))]);
@@ -192,7 +192,7 @@ proptest::proptest! {
         proptest::prop_assert_eq!(at_ms % DAY.ms, 0);
     }
 
-    /// Of versions that are all old enough, exactly as many stay as the rule says.
+    /// If all noncurrent versions are old enough to expire, exactly `NewerNoncurrentVersions` of them are kept.
     #[test]
     fn as_many_older_versions_stay_as_the_rule_says(count in 0_u32..20, kept in 1_u32..10) {
         let older = Some(NoncurrentExpiration { days: 1, newer: Some(kept) });
@@ -207,7 +207,7 @@ proptest::proptest! {
         proptest::prop_assert_eq!(stay, count.min(kept));
     }
 
-    /// Knowing the tags never makes more of a fate than not knowing them.
+    /// An object never expires earlier with its real tags than was predicted without knowing them.
     #[test]
     fn unknown_tags_hide_nothing(has in proptest::bool::ANY, days in 1_u32..5) {
         let tag = ("a".to_owned(), "1".to_owned());

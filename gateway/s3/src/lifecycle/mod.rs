@@ -1,7 +1,7 @@
 //! A bucket's lifecycle rules: which objects they are for, and when these expire or change their class
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/intro-lifecycle-rules.html>).
 //!
-//! Pure: the caller says what it has found, how long a day lasts, and what time it is.
+//! This module does no IO. The caller supplies the versions, the length of a day and the current time.
 
 mod judge;
 mod transition;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// new stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
-    /// In the order of the document.
+    /// The rules, in the order of the document.
     pub rules: Vec<Rule>,
     /// Which objects are too small for transitions.
     pub smallest: TransitionMinimumSize,
@@ -31,18 +31,18 @@ pub enum TransitionMinimumSize {
     /// 128 KiB for every storage class.
     #[default]
     AllStorageClasses128K,
-    /// Each storage class has its own.
+    /// The minimum depends on the class: there is none for `GLACIER` and `DEEP_ARCHIVE`.
     VariesByStorageClass,
 }
 
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Unique in its bucket.
+    /// The rule's id, which is unique in the bucket.
     pub id: String,
     /// A disabled rule has no effect.
     pub is_enabled: bool,
-    /// Which objects it is for.
+    /// Selects the objects that the rule applies to.
     pub filter: Filter,
     /// When the newest version of a key expires.
     pub expiration: Option<Expiration>,
@@ -50,7 +50,7 @@ pub struct Rule {
     pub older: Option<NoncurrentExpiration>,
     /// An upload is aborted this many days after its creation.
     pub abort_days: Option<u32>,
-    /// Stored apart: see [`Lifecycle::encode_transitions`].
+    /// The rule's moves to other storage classes. They are stored separately: see [`Lifecycle::encode_transitions`].
     #[serde(skip)]
     pub transitions: Vec<Transition>,
 }
@@ -62,21 +62,21 @@ pub struct Filter {
     pub place: FilterPlace,
     /// The key's prefix.
     pub prefix: Option<String>,
-    /// Tags that the object has, among others.
+    /// The tags that the object must have. It may have others too.
     pub tags: Tags,
-    /// The object is larger than this, in bytes.
+    /// The object must be larger than this many bytes.
     pub size_above: Option<u64>,
-    /// The object is smaller than this, in bytes.
+    /// The object must be smaller than this many bytes.
     pub size_below: Option<u64>,
 }
 
 /// Where a rule's conditions appear in the document. Clients expect to read back what they set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilterPlace {
-    /// In `Filter`: one condition or none.
+    /// Directly inside `<Filter>`, which allows at most one condition.
     #[default]
     Filter,
-    /// In `Filter` and `And`.
+    /// Inside `<Filter><And>`.
     And,
     /// A prefix in the rule itself, as in the first version of the API.
     Rule,
@@ -85,9 +85,9 @@ pub enum FilterPlace {
 /// When the newest version expires. In a bucket with versions, a delete marker takes its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
-    /// This many days after it was created.
+    /// The version expires this many days after it was created.
     Days(u32),
-    /// From this time on, in milliseconds since 1970.
+    /// Every matching version is expired from this time on, in milliseconds since 1970.
     From(u64),
     /// Objects never expire. If `true`, a delete marker expires as soon as it is its key's only version.
     LoneMarker(bool),
@@ -96,9 +96,9 @@ pub enum Expiration {
 /// A noncurrent version is removed once both conditions hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentExpiration {
-    /// It was replaced at least this many days ago.
+    /// The version must have been replaced at least this many days ago.
     pub days: u32,
-    /// At least this many noncurrent versions of the key are newer.
+    /// The key must have at least this many newer noncurrent versions.
     pub newer: Option<u32>,
 }
 
@@ -122,14 +122,16 @@ impl Lifecycle {
         })
     }
 
-    /// These rules, and one that expires the older versions of every key after `days`. It replaces the one from an earlier call.
+    /// Adds a rule that expires the noncurrent versions of every key after `days`. It replaces the rule that an earlier call
+    /// added.
     ///
     /// # Errors
-    /// As if a client had sent the result.
+    /// The error that a client would get for setting the resulting rules.
     pub fn expiring_older_versions(mut self, days: u32) -> Result<Self, S3Error> {
         const ID: &str = "ringfort-expire-older-versions";
         self.rules.retain(|rule| rule.id != ID);
-        // S3 does not mix the two forms of filters.
+
+        // S3 does not allow mixing rules that have a bare `Prefix` with rules that have a `Filter`, so follow the existing rules.
         let is_first_form = self
             .rules
             .iter()
@@ -151,6 +153,8 @@ impl Lifecycle {
             abort_days: None,
             transitions: Vec::new(),
         });
+
+        // Validate the result as if a client had sent it.
         read_lifecycle(
             write_lifecycle(&self).as_bytes(),
             self.smallest,
@@ -159,8 +163,10 @@ impl Lifecycle {
         Ok(self)
     }
 
-    /// A rule that was given a generated id (one in `made`) keeps its id from `before`, if the same rule is at the same position
-    /// there. So setting the same document again changes nothing.
+    /// Reuses ids from `before`, so that setting the same document twice changes nothing.
+    ///
+    /// `made` holds the ids that were just generated for rules without one. Such a rule gets its previous id back if `before` has
+    /// an identical rule at the same position.
     pub fn keep_ids(&mut self, before: &Self, made: &BTreeSet<String>) {
         let given = self.rules.iter().map(|rule| &rule.id);
         let given: BTreeSet<String> = given.filter(|id| !made.contains(*id)).cloned().collect();
@@ -178,10 +184,10 @@ impl Lifecycle {
 }
 
 impl TransitionMinimumSize {
-    /// The header that carries it, in requests and responses.
+    /// The header that carries this setting in requests and responses.
     pub const HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
-    /// As S3 writes it.
+    /// Returns the value as it appears in the header.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

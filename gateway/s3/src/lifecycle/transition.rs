@@ -11,7 +11,7 @@ use ringfort_types::extensions::encode;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
-/// The classes that a rule can name, warmest first. All others are warmer still.
+/// The storage classes that a transition can move to, from warmest to coldest. Any other class counts as warmer than these.
 pub const TRANSITION_CLASSES: [&str; 6] = [
     "STANDARD_IA",
     "INTELLIGENT_TIERING",
@@ -27,43 +27,43 @@ const SIZE_MIN_BYTES: u64 = 128 * 1024;
 pub struct Transition {
     /// Which versions move, and when.
     pub time: TransitionTime,
-    /// Where they move.
+    /// The storage class that the versions move to.
     pub class: String,
 }
 
-/// When a transition is due. The order of the variants is on disk.
+/// When a transition is due. The variants are stored by position, so do not reorder them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransitionTime {
-    /// For the newest version, this many days after it was created.
+    /// The current version moves this many days after it was created.
     Days(u32),
-    /// For the newest version, from this time on, in milliseconds since 1970.
+    /// The current version moves from this time on, in milliseconds since 1970.
     From(u64),
-    /// For an older version.
+    /// A noncurrent version moves once both conditions hold.
     Noncurrent {
-        /// It was replaced at least this many days ago.
+        /// The version must have been replaced at least this many days ago.
         days: u32,
-        /// At least this many noncurrent versions of the key are newer.
+        /// The key must have at least this many newer noncurrent versions.
         newer: Option<u32>,
     },
 }
 
-/// What a version's days are counted from.
+/// The starting point from which lifecycle rules measure a version's age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionAge {
-    /// It is the newest, and was created at this time.
+    /// The version is current, and was created at this time, in milliseconds since 1970.
     Current(u64),
-    /// It is an older one.
+    /// The version is noncurrent, so its age counts from when it was replaced.
     Noncurrent(NoncurrentPosition),
 }
 
 impl Transition {
-    /// Whether it is for older versions.
+    /// Returns whether the transition applies to noncurrent versions.
     #[must_use]
     pub const fn is_noncurrent(&self) -> bool {
         matches!(self.time, TransitionTime::Noncurrent { .. })
     }
 
-    /// Its element's name.
+    /// Returns the name of the transition's XML element.
     #[must_use]
     pub const fn action(&self) -> &'static str {
         if self.is_noncurrent() {
@@ -73,7 +73,7 @@ impl Transition {
         }
     }
 
-    /// Whether it would move a version of this class.
+    /// Returns whether the transition leads to a colder class than `class`. Versions only move to colder classes.
     #[must_use]
     pub fn is_colder_than(&self, class: &str) -> bool {
         coldness(&self.class) > coldness(class)
@@ -95,7 +95,8 @@ impl Transition {
 }
 
 impl Lifecycle {
-    /// The classes that a version of `class` will pass through, each with its time and rule. Only the first can be due at `now_ms`.
+    /// Returns the classes that a version now in `class` will move to, in order, each with its time and rule. If several
+    /// transitions are already due at `now_ms`, only the coldest of them is included.
     #[must_use]
     pub fn transitions(
         &self,
@@ -118,6 +119,8 @@ impl Lifecycle {
                 );
             }
         }
+
+        // Order the steps by time, with the coldest class first on a tie. Then keep only those that make the version colder.
         steps.sort_by_key(|(class, due)| (due.at_ms.max(now_ms), Reverse(coldness(class))));
         let mut reached = class.and_then(coldness);
         steps.retain(|(class, _)| {
@@ -134,14 +137,16 @@ impl Lifecycle {
         self.rules.iter().any(|rule| !rule.transitions.is_empty())
     }
 
-    /// The transitions of each rule, if any has one. They need a higher feature level than the rules, and an extension of their own.
+    /// Encodes the transitions of all rules, or returns `None` if there are none. They are stored apart from the rules, in their
+    /// own extension of the bucket's record, because they need a higher feature level (a newer storage format).
     #[must_use]
     pub fn encode_transitions(&self) -> Option<Vec<u8>> {
         let lists: Vec<_> = self.rules.iter().map(|rule| &rule.transitions).collect();
         self.has_transitions().then(|| encode(&lists))
     }
 
-    /// A rule that filters by size has no other minimum.
+    /// Returns the minimum size of an object that `transition` moves. The default minimum does not apply if the rule has its own
+    /// size filter.
     fn size_min(&self, rule: &Rule, transition: &Transition) -> u64 {
         let is_exempt = self.smallest == TransitionMinimumSize::VariesByStorageClass
             && transition.is_colder_than("GLACIER_IR");
@@ -175,6 +180,7 @@ mod tests {
                 "DEEP_ARCHIVE",
             ),
         ];
+
         let rule = Rule {
             id: "a".to_owned(),
             is_enabled: true,
@@ -195,7 +201,7 @@ mod tests {
         }
     }
 
-    /// A day lasts a millisecond.
+    /// Describes a version's transitions as text. A day lasts one millisecond here.
     fn steps(
         rules: &Lifecycle,
         size: u64,

@@ -1,4 +1,4 @@
-//! How many bytes of data a body holds, by its headers alone.
+//! Reads the length of a request's data from its headers.
 
 use crate::error::{ErrorCode, S3Error};
 use http::header::CONTENT_LENGTH;
@@ -6,11 +6,11 @@ use http::{HeaderMap, HeaderValue};
 
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 
-/// The length of the data: `x-amz-decoded-content-length` for `aws-chunked`, `Content-Length` otherwise. To be called
-/// before any of the body is read, so that one too large is refused early.
+/// Returns the length of the request's data: `x-amz-decoded-content-length` for an `aws-chunked` body, and `Content-Length`
+/// otherwise. Call this before reading the body, so that an oversized upload can be refused early.
 ///
 /// # Errors
-/// `MissingContentLength` (411) if there is none, `InvalidArgument` if it is not a plain decimal number.
+/// `MissingContentLength` (411) if the header is missing. `InvalidArgument` if it is repeated, or is not a plain decimal number.
 pub fn body_length(headers: &HeaderMap, is_streaming: bool) -> Result<u64, S3Error> {
     let name = if is_streaming {
         DECODED_LENGTH

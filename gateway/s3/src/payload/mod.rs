@@ -1,8 +1,10 @@
-//! From the raw bytes of a request's body to verified data and its digests, in any payload mode.
+//! Decodes and verifies a request's body, and computes its digests.
 //!
-//! Promises: data passes through in order, without a copy; nothing counts until `finish` succeeds, which it does only if length,
-//! signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded memory. The caller reads from the network, and
-//! may borrow the MD5, the slowest digest, to compute it elsewhere.
+//! Data passes through in order, without being copied, and memory use is bounded. The data must not be trusted until `finish`
+//! succeeds, which requires the length, signatures, SHA-256, `Content-MD5` and checksum to match the request.
+//!
+//! The caller does the network IO. MD5 is the slowest digest, so the caller may also borrow its state and compute it on another
+//! thread.
 
 mod length;
 mod reader;

@@ -1,4 +1,4 @@
-//! Chunks and digests together: what the server feeds a request's body to.
+//! The reader for request bodies, which combines `aws-chunked` decoding with the verification of digests.
 
 use super::length::body_length;
 use super::verifier::{BodyDigests, BodyExpectation, BodyVerifier};
@@ -11,13 +11,13 @@ use bytes::Bytes;
 use http::HeaderMap;
 use ringfort_md5::Md5;
 
-/// Reads one body: raw bytes in, data out, digests at the end.
+/// Decodes and verifies one request body. [`Self::push`] turns raw bytes into data, and [`Self::finish`] returns the digests.
 pub struct PayloadReader {
     length: u64,
     checksums: RequestChecksums,
     decoder: Option<ChunkedDecoder>,
     verifier: BodyVerifier,
-    /// For the file of a form, whose length is not announced.
+    /// The size limits if the body is the file of a form upload. Such a file has no announced length.
     file: Option<FileSize>,
     refusal: Option<S3Error>,
 }
@@ -27,7 +27,7 @@ impl PayloadReader {
     /// `default_checksum` is computed if the client chose none.
     ///
     /// # Errors
-    /// What S3 answers to a body without a length, or with checksum headers that contradict themselves.
+    /// S3's error for a missing or invalid length, or for invalid or contradictory checksum headers.
     pub fn new(
         verified: &VerifiedRequest,
         headers: &HeaderMap,
@@ -42,6 +42,7 @@ impl PayloadReader {
             Some(size) => size.most,
             None => body_length(headers, verified.payload().is_streaming())?,
         };
+
         let (framing, sha256) = match verified.payload() {
             PayloadMode::Hash(hash) => (None, Some(*hash)),
             PayloadMode::Unsigned | PayloadMode::File(_) => (None, None),
@@ -63,6 +64,7 @@ impl PayloadReader {
                 "x-amz-trailer was sent, but x-amz-content-sha256 does not announce a trailer",
             ));
         }
+
         Ok(Self {
             length,
             decoder: framing.map(|framing| ChunkedDecoder::new(framing, length)),
@@ -97,38 +99,38 @@ impl PayloadReader {
         }
     }
 
-    /// How many bytes of data the body holds or, for a form's file, the most that it may hold.
+    /// Returns the length of the body's data. For a form upload, whose length is unknown, returns the maximum allowed.
     #[must_use]
     pub const fn length(&self) -> u64 {
         self.length
     }
 
-    /// As [`BodyVerifier::compute_crc64`].
+    /// Makes the reader also compute the CRC-64/NVME. See [`BodyVerifier::compute_crc64`].
     pub fn compute_crc64(&mut self) {
         self.verifier.compute_crc64();
     }
 
-    /// As [`BodyVerifier::lend_md5`].
+    /// Hands the MD5 state to the caller, which must hash all further data. See [`BodyVerifier::lend_md5`].
     pub const fn lend_md5(&mut self) -> Option<Md5> {
         self.verifier.lend_md5()
     }
 
-    /// As [`BodyVerifier::return_md5`].
+    /// Takes back the MD5 state that [`Self::lend_md5`] handed out.
     pub const fn return_md5(&mut self, md5: Md5) {
         self.verifier.return_md5(md5);
     }
 
-    /// What the headers say about checksums.
+    /// Returns the checksums that the request's headers declare.
     #[must_use]
     pub const fn checksums(&self) -> &RequestChecksums {
         &self.checksums
     }
 
-    /// Consumes raw bytes and appends the data in them to `data`. The data is not final before `finish`.
+    /// Consumes raw bytes and appends the data in them to `data`. The data is unverified until `finish` succeeds.
     ///
     /// # Errors
-    /// What S3 answers to a body that is not as promised; the same again on every later call. `data` then holds nothing
-    /// new.
+    /// S3's error for a body that is malformed or does not match its headers. `data` is then unchanged, and every later call
+    /// returns the same error.
     pub fn push(&mut self, input: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
         if let Some(error) = &self.refusal {
             return Err(error.clone());
@@ -162,7 +164,7 @@ impl PayloadReader {
     /// Ends the body and verifies it.
     ///
     /// # Errors
-    /// What S3 answers to a body that is not as promised. Nothing of it may be kept then.
+    /// S3's error for a body that does not match its headers. The caller must then discard all its data.
     pub fn finish(mut self) -> Result<BodyDigests, S3Error> {
         if let Some(error) = self.refusal {
             return Err(error);

@@ -1,4 +1,5 @@
-//! Whole bodies against whole promises. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests that verify bodies against the lengths and digests in their headers. Row numbers are those of
+//! `docs/internals/hostile-requests.md`.
 
 use super::{BodyDigests, PayloadReader, body_length};
 use crate::checksum::{ChecksumAlgorithm, Hasher};
@@ -13,7 +14,7 @@ use sha2::Sha256;
 const BODY: &[u8] = b"hello world";
 const BODY_MD5: &str = "XrY7u+Ae7tCTyyK7j1rNww==";
 
-/// Sends `body` behind these headers, as one piece, and reads it.
+/// Sends `body` in one piece with these headers, and returns the decoded data and its digests.
 fn send(
     payload: &str,
     headers: &[(&'static str, &str)],
@@ -261,6 +262,7 @@ fn a_trailer_is_announced_in_both_places_or_none() {
             400,
         );
     }
+
     let headers = [("x-amz-decoded-content-length", "11")];
     assert!(
         send(
@@ -272,7 +274,7 @@ fn a_trailer_is_announced_in_both_places_or_none() {
     );
 }
 
-/// The seed of the chain is the signature of the request itself.
+/// The first chunk's signature is chained to the signature of the request itself.
 #[test]
 fn signed_chunks_hang_on_the_requests_signature() {
     let client = Client::new("PUT", "/bucket/key")

@@ -1,4 +1,4 @@
-//! Digests of a body as its data passes, compared at the end with what the request promised.
+//! Computes a body's digests as its data arrives, and compares them at the end with those that the request declared.
 
 use crate::checksum::{ChecksumAlgorithm, ChecksumValue, Hasher};
 use crate::checksum_headers::RequestChecksums;
@@ -10,11 +10,11 @@ use ringfort_md5::Md5;
 /// The expectations that a body must meet.
 #[derive(Clone, Debug)]
 pub struct BodyExpectation {
-    /// How many bytes of data.
+    /// The announced length of the data, in bytes.
     pub length: u64,
     /// The SHA-256 that was signed.
     pub sha256: Option<[u8; 32]>,
-    /// What the headers say.
+    /// The checksums that the request's headers declare.
     pub checksums: RequestChecksums,
     /// The checksum to compute when the client chose none.
     pub default_checksum: Option<ChecksumAlgorithm>,
@@ -25,11 +25,11 @@ pub struct BodyExpectation {
 pub struct BodyDigests {
     /// The MD5, for the entity tag.
     pub md5: [u8; 16],
-    /// How many bytes.
+    /// The length of the data, in bytes.
     pub size: u64,
     /// The checksum that the client chose, else the default.
     pub checksum: Option<ChecksumValue>,
-    /// The CRC-64/NVME, if that is its checksum or was [asked for](BodyVerifier::compute_crc64).
+    /// The body's CRC-64/NVME. It is set if `checksum` uses that algorithm, or if [`BodyVerifier::compute_crc64`] was called.
     pub crc64: Option<[u8; 8]>,
 }
 
@@ -37,9 +37,9 @@ pub struct BodyDigests {
 pub struct BodyVerifier {
     expectation: BodyExpectation,
     size: u64,
-    /// `None` while it is [lent](Self::lend_md5).
+    /// The MD5 state, or `None` while the caller has [borrowed](Self::lend_md5) it.
     md5: Option<Md5>,
-    /// For the signed hash; also the checksum, where that is SHA-256.
+    /// Computes the SHA-256 that the signature covers. If the checksum algorithm is SHA-256 too, this hasher serves both.
     sha256: Option<Hasher>,
     checksum: Option<Hasher>,
     crc64: Option<Hasher>,
@@ -67,7 +67,7 @@ impl BodyVerifier {
         }
     }
 
-    /// Computes the CRC-64/NVME too, whatever the checksum is. Call it before the first data.
+    /// Makes the verifier also compute the CRC-64/NVME, whatever checksum the client chose. Call this before passing any data.
     pub fn compute_crc64(&mut self) {
         let algorithm = ChecksumAlgorithm::Crc64Nvme;
         if self.checksum.as_ref().map(Hasher::algorithm) != Some(algorithm) {
@@ -75,7 +75,8 @@ impl BodyVerifier {
         }
     }
 
-    /// Leaves the MD5 to the caller, which must feed it all further data and [return it](Self::return_md5) before the end.
+    /// Hands the MD5 state to the caller, so that another thread can do the hashing. The caller must feed it all further data,
+    /// and [return it](Self::return_md5) before `finish`.
     pub const fn lend_md5(&mut self) -> Option<Md5> {
         self.md5.take()
     }
@@ -111,7 +112,7 @@ impl BodyVerifier {
         self.size
     }
 
-    /// Ends a body whose length was not announced.
+    /// Takes the bytes received so far as the expected length. Call this before `finish` if the body had no announced length.
     pub const fn end(&mut self) {
         self.expectation.length = self.size;
     }
@@ -133,6 +134,7 @@ impl BodyVerifier {
         if size != expectation.length {
             return Err(S3Error::new(ErrorCode::IncompleteBody));
         }
+
         let sha256 = sha256.map(Hasher::finish);
         if let (Some(expected), Some(computed)) = (expectation.sha256, &sha256)
             && computed.as_bytes() != expected
@@ -141,7 +143,8 @@ impl BodyVerifier {
                 .with_extra("ClientComputedContentSHA256", hex::encode(expected))
                 .with_extra("S3ComputedContentSHA256", hex::encode(computed.as_bytes())));
         }
-        // A borrower that has missed bytes must not cause a wrong ETag.
+
+        // If the caller borrowed the MD5 state and did not feed it every byte, fail rather than produce a wrong ETag.
         let md5 = md5.filter(|md5| md5.hashed_bytes() == size);
         let md5 = md5.ok_or(ErrorCode::InternalError)?.finish();
         if let Some(expected) = expectation.checksums.content_md5()
@@ -151,7 +154,8 @@ impl BodyVerifier {
                 .with_extra("ExpectedDigest", BASE64.encode(expected))
                 .with_extra("CalculatedDigest", BASE64.encode(md5)));
         }
-        // Without a hasher of its own the checksum is the SHA-256 that was computed anyway, or none is wanted.
+
+        // There is no `checksum` hasher in two cases: no checksum is wanted, or the `sha256` hasher has already computed it.
         let wants_checksum = expectation
             .checksums
             .algorithm()
@@ -177,6 +181,7 @@ impl BodyVerifier {
                 ));
             }
         }
+
         let crc64 = crc64.map(Hasher::finish);
         let crc64 = (crc64.as_ref().or(checksum.as_ref()))
             .filter(|it| it.algorithm() == ChecksumAlgorithm::Crc64Nvme)

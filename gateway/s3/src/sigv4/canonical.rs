@@ -1,6 +1,6 @@
-//! The canonical request: the one spelling of a request that both sides sign.
+//! Builds the canonical request: the standardised text of a request, from which client and server both compute the signature.
 //!
-//! S3's way: path and query are decoded once and encoded once, and nothing is normalised
+//! As S3 requires, the path and the query are decoded once and encoded once, and the path is not normalised
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html#canonical-request>).
 
 use super::query::Query;
@@ -33,7 +33,7 @@ pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
     Some(decoded)
 }
 
-/// Percent-encodes everything but `A–Z a–z 0–9 - . _ ~`, and `/` where it is to be kept.
+/// Appends `bytes` to `out`, percent-encoding everything but `A–Z a–z 0–9 - . _ ~`. With `keep_slash`, `/` is not encoded either.
 pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
     for &byte in bytes {
         match byte {
@@ -47,7 +47,8 @@ pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
     }
 }
 
-/// The canonical request, as bytes: header values need not be UTF-8. A [missing](is_missing) header has an empty value.
+/// Builds the canonical request. The result is bytes, because header values need not be UTF-8. A signed header that is
+/// [missing](is_missing) gets an empty value.
 pub(super) fn canonical_request(
     method: &http::Method,
     path: &[u8],
@@ -63,11 +64,13 @@ pub(super) fn canonical_request(
     text.push('\n');
     text.push_str(&query.canonical());
     text.push('\n');
+
     let mut bytes = text.into_bytes();
     for name in signed_headers {
         canonical_header(&mut bytes, headers, name);
     }
     bytes.push(b'\n');
+
     for (i, name) in signed_headers.iter().enumerate() {
         if i > 0 {
             bytes.push(b';');
@@ -75,16 +78,17 @@ pub(super) fn canonical_request(
         bytes.extend_from_slice(name.as_str().as_bytes());
     }
     bytes.push(b'\n');
+
     bytes.extend_from_slice(payload.as_bytes());
     bytes
 }
 
-/// Whether a signed header did not arrive, and its value is unknown.
+/// Returns whether a signed header is absent and its value cannot be inferred.
 pub(super) fn is_missing(name: &HeaderName, headers: &HeaderMap) -> bool {
     !headers.contains_key(name) && implied_value(name, headers).is_none()
 }
 
-/// `name:value\n`, several values joined with commas.
+/// Appends a header as `name:value\n`. The values of a repeated header are joined with commas.
 fn canonical_header(out: &mut Vec<u8>, headers: &HeaderMap, name: &HeaderName) {
     out.extend_from_slice(name.as_str().as_bytes());
     out.push(b':');

@@ -1,4 +1,5 @@
-//! The chain of chunk signatures: each is made over the one before it, the first over the request's own.
+//! Verifies the signatures of a body's chunks. They form a chain: each covers the previous signature, and the first covers the
+//! request's signature.
 //!
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
 
@@ -17,7 +18,7 @@ pub struct ChunkSigner {
 }
 
 impl fmt::Debug for ChunkSigner {
-    /// Without the key.
+    /// Leaves out the signing key, which is secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ChunkSigner")
             .field("scope", &self.scope)
@@ -41,7 +42,7 @@ impl ChunkSigner {
         }
     }
 
-    /// Checks a chunk by the SHA-256 of its data.
+    /// Verifies the next chunk's signature, given the SHA-256 of the chunk's data.
     ///
     /// # Errors
     /// `SignatureDoesNotMatch`.
@@ -61,7 +62,7 @@ impl ChunkSigner {
         self.check(&string_to_sign, signature)
     }
 
-    /// Checks the trailer, spelt `name:value\n` for each line of it.
+    /// Verifies the trailer's signature. `canonical_trailer` holds each line of the trailer as `name:value\n`.
     ///
     /// # Errors
     /// `SignatureDoesNotMatch`.
@@ -99,7 +100,7 @@ pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool
     key.sign(text.as_bytes()).ct_eq(signature).into()
 }
 
-/// A signature's 64 hex digits; `None` for anything else.
+/// Decodes a signature. Returns `None` unless the input is 64 hex digits.
 pub(super) fn decode_signature(hex_digits: &[u8]) -> Option<[u8; 32]> {
     from_hex(hex_digits)
 }

@@ -1,4 +1,4 @@
-//! Who signed the policy of a form, which is all that its signature covers.
+//! Authenticates a form upload. Its signature covers only the form's policy document.
 
 use super::mismatch::mismatch;
 use super::policy::verify_policy_signature;
@@ -8,19 +8,19 @@ use super::verify::{SignatureInfo, VerifiedRequest, Verifier};
 use super::{ALGORITHM, version_2};
 use crate::error::S3Error;
 
-/// What a form claims.
+/// The authentication fields of a form upload, not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormAuth {
     access_key_id: String,
     policy: String,
     signature: String,
     session_token: Option<String>,
-    /// `None`: Signature Version 2.
+    /// The credential scope, or `None` for Signature Version 2, which has none.
     scope: Option<Credential>,
     signing: SignatureInfo,
 }
 
-/// How many bytes a file may have. The length of a form's file is known only at its end.
+/// The allowed size of a form's file, in bytes. The actual size is known only once the whole file has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileSize {
     /// The minimum.
@@ -38,7 +38,7 @@ impl FileSize {
 }
 
 impl FormAuth {
-    /// Reads the fields of a form; `None`: it is unsigned.
+    /// Reads a form's authentication fields. Returns `None` if the form is unsigned.
     ///
     /// # Errors
     /// `InvalidArgument` where a field is missing or malformed.
@@ -53,6 +53,7 @@ impl FormAuth {
         if names.iter().all(|name| field(name).is_none()) {
             return Ok(None);
         }
+
         let session_token = field("x-amz-security-token").filter(|token| !token.is_empty());
         let session_token = session_token.map(str::to_owned);
         let needed = |name: &'static str| {
@@ -65,6 +66,8 @@ impl FormAuth {
             })
         };
         let policy = needed("policy")?;
+
+        // Only Signature Version 2 has this field.
         if field("awsaccesskeyid").is_some() {
             return Ok(Some(Self {
                 access_key_id: needed("awsaccesskeyid")?,
@@ -75,6 +78,7 @@ impl FormAuth {
                 signing: SignatureInfo::VERSION_2,
             }));
         }
+
         let refused = |name: &'static str, why| {
             S3Error::invalid_argument(why, name, field(name).unwrap_or(""))
         };
@@ -93,6 +97,7 @@ impl FormAuth {
                 "X-Amz-Date must be a time of the credential's day",
             ));
         };
+
         Ok(Some(Self {
             access_key_id: scope.access_key_id.clone(),
             policy,
@@ -103,7 +108,7 @@ impl FormAuth {
         }))
     }
 
-    /// The access key whose secret proves it.
+    /// Returns the id of the access key that the form claims to be signed with.
     #[must_use]
     pub fn access_key_id(&self) -> &str {
         &self.access_key_id
@@ -159,6 +164,7 @@ impl Verifier {
                 }
             }
         }
+
         Ok(VerifiedRequest::of_form(
             Some(auth.access_key_id.clone()),
             auth.signing,
@@ -166,7 +172,7 @@ impl Verifier {
     }
 }
 
-/// Admits an unsigned form, as far as the bucket owner allows.
+/// Accepts an unsigned form as an anonymous request. Authorization decides later whether the bucket allows the upload.
 #[must_use]
 pub fn admit_anonymous_form() -> VerifiedRequest {
     VerifiedRequest::of_form(None, SignatureInfo::default())
@@ -248,7 +254,7 @@ mod tests {
 
     #[test]
     fn version_2_signs_a_form_where_it_is_allowed() {
-        // printf e30= | openssl sha1 -hmac s -binary | base64
+        // The valid signature comes from `printf e30= | openssl sha1 -hmac s -binary | base64`.
         let fields = |signature| {
             [
                 ("awsaccesskeyid", "AK"),
@@ -266,6 +272,7 @@ mod tests {
                 .map(|error| error.code)
         };
         let allowing = || Verifier::new("us-east-1").allowing_version_2(Vec::new());
+
         assert_eq!(code(allowing(), &good), None);
         assert_eq!(
             code(Verifier::new("us-east-1"), &good),

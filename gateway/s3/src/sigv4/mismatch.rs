@@ -1,4 +1,5 @@
-//! `SignatureDoesNotMatch`, with what a client needs to find the difference.
+//! Builds `SignatureDoesNotMatch` errors. They show the text that the server signed, so that a client can compare it with its
+//! own.
 //!
 //! Errors end up in logs and bug reports, so the credentials and keys in a request are not repeated.
 
@@ -11,8 +12,10 @@ use http::header::{CONTENT_LENGTH, HOST, HeaderName};
 
 const SHOWN_BYTES_MAX: usize = 8 * 1024;
 
-/// Headers and query parameters. Browsers send the console's cookies to every port of its host, and a script in an object must not
-/// read the session from an error.
+/// The headers and query parameters whose values are redacted in errors.
+///
+/// Cookies are included because browsers send the console's session cookie to every port of the host. A script served from an
+/// object could otherwise read that cookie from an error.
 const SECRETS: [&str; 6] = [
     "authorization",
     "cookie",
@@ -22,7 +25,7 @@ const SECRETS: [&str; 6] = [
     "x-amz-server-side-encryption-customer-key",
 ];
 
-/// The error for any kind of signature.
+/// Returns the basic `SignatureDoesNotMatch` error, for requests and forms of either signature version.
 pub(super) fn mismatch(access_key_id: &str, string_to_sign: &[u8], provided: &str) -> S3Error {
     S3Error::new(ErrorCode::SignatureDoesNotMatch)
         .with_extra("AWSAccessKeyId", access_key_id)
@@ -30,7 +33,8 @@ pub(super) fn mismatch(access_key_id: &str, string_to_sign: &[u8], provided: &st
         .with_extra("SignatureProvided", provided)
 }
 
-/// The error for a request of version 4. Most clients print only the message, so that names the likely cause.
+/// Returns `SignatureDoesNotMatch` for a Signature Version 4 request. The likely cause goes into the message, because most
+/// clients print nothing else.
 pub(super) fn request_mismatch(
     claim: &SignatureClaim,
     headers: &HeaderMap,
@@ -61,6 +65,7 @@ fn likely_cause(claim: &SignatureClaim, headers: &HeaderMap) -> Option<String> {
             "These signed headers did not arrive: {names}. {advice}"
         ));
     }
+
     if claim.signature.is_none() {
         return Some("The signature is not 64 hexadecimal digits.".to_owned());
     }
@@ -69,13 +74,14 @@ fn likely_cause(claim: &SignatureClaim, headers: &HeaderMap) -> Option<String> {
             "The signed header content-length did not arrive, and was taken to be 0.".to_owned(),
         );
     }
+
     let host = headers.get(HOST)?.to_str().ok()?;
     is_forwarded(headers).then(|| {
         format!("The request came through a proxy, with the Host {host}. The proxy must not change the host, port, path or query.")
     })
 }
 
-/// A signed text without its secrets. Its lines are headers (`name:value`), queries (`a=b&c=d`), or have no names.
+/// Prepares a signed text for an error: truncates it, and redacts secrets in header lines (`name:value`) and queries (`a=b&c=d`).
 fn shown(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES_MAX)]);
     let lines = text.split('\n').map(|line| {

@@ -1,8 +1,10 @@
-//! AWS Signature Version 4, as S3 reads it: who signed this request, and for which body.
+//! Authenticates requests with S3's variant of AWS Signature Version 4.
 //!
-//! Two steps, with the look-up of the secret between them: [`parse()`] reads what the client claims, [`Verifier::verify`] verifies
-//! it. A [`VerifiedRequest`] is created nowhere else, so a handler that has one needs no further check. Pure: the caller passes in the
-//! time. Rules from <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html>. `version_2`
+//! First, [`parse()`] reads the client's *claim*: the access key, the signature and what it covers. The caller then looks up the
+//! key's secret, and [`Verifier::verify`] checks the claim. Only this module can create a [`VerifiedRequest`], so a handler that
+//! has one need not check the signature again. The caller passes in the time.
+//!
+//! The rules come from <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html>. `version_2`
 //! implements the previous version, which must be enabled explicitly. Signature Version 4A is refused. Permissions and the
 //! contents of a [`session_token()`] are checked elsewhere.
 
@@ -44,8 +46,8 @@ pub(crate) use test_signer::{
 
 const MAX_SKEW_S: i64 = ringfort_ring::hlc::CLIENT_SKEW_MAX_MS.cast_signed() / 1_000;
 
-/// The only algorithm.
+/// The only supported algorithm of Signature Version 4.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// The asymmetric one, which S3 has for multi-region access points only.
+/// The asymmetric algorithm of Signature Version 4A, which S3 uses only for multi-region access points. Ringfort refuses it.
 const ALGORITHM_V4A: &str = "AWS4-ECDSA-P256-SHA256";

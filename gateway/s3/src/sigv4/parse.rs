@@ -1,4 +1,4 @@
-//! What a request claims about its signer, read from the `Authorization` header or the query. Proves nothing.
+//! Parses a request's signature fields from the `Authorization` header or the query. Nothing is verified here.
 
 use super::chunk_signer::decode_signature;
 use super::payload::PayloadClaim;
@@ -12,7 +12,7 @@ use http::HeaderValue;
 use http::header::{AUTHORIZATION, HOST, HeaderName};
 use http::request::Parts;
 
-/// Who a request says it comes from.
+/// The credentials that a request presents, not yet verified.
 #[derive(Debug)]
 pub enum AuthRequest {
     /// No credentials at all.
@@ -26,7 +26,7 @@ pub enum AuthRequest {
 }
 
 impl AuthRequest {
-    /// The access key id whose secret proves the claim; `None` for an anonymous request.
+    /// Returns the id of the access key that the request claims to be signed with, or `None` for an anonymous request.
     #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
         match self {
@@ -39,30 +39,30 @@ impl AuthRequest {
     }
 }
 
-/// A claim made in the `Authorization` header.
+/// An unverified signature from the `Authorization` header.
 #[derive(Debug)]
 pub struct HeaderAuth(pub(super) SignatureClaim);
 
-/// A claim made in the query, valid for a limited time.
+/// An unverified signature from a presigned URL, and how long the URL is valid.
 #[derive(Debug)]
 pub struct PresignedAuth {
     pub(super) claim: SignatureClaim,
     pub(super) expires_s: u32,
 }
 
-/// What header and query signatures have in common.
+/// The fields of an unverified signature, from either the `Authorization` header or the query.
 #[derive(Debug)]
 pub(super) struct SignatureClaim {
     pub(super) credential: Credential,
     pub(super) time: RequestTime,
-    /// Sorted, without duplicates.
+    /// The headers that the signature covers, sorted and without duplicates.
     pub(super) signed_headers: Vec<HeaderName>,
-    /// `None` if what was sent cannot be any request's signature.
+    /// The signature, or `None` if the client sent something other than 64 hex digits.
     pub(super) signature: Option<[u8; 32]>,
     pub(super) payload: PayloadClaim,
 }
 
-/// More than any client needs; a longer list would only add cost.
+/// The maximum number of signed headers. No client needs more, and the limit bounds the cost of verification.
 const SIGNED_HEADERS_MAX: usize = 100;
 
 const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
@@ -79,10 +79,10 @@ const PRESIGNED_PARAMETERS: [&str; 6] = [
 /// The longest a presigned URL may live: a week.
 const EXPIRES_S_MAX: u32 = 604_800;
 
-/// Reads a request's claim.
+/// Parses a request's signature fields, without verifying them.
 ///
 /// # Errors
-/// What S3 answers to a claim that cannot be read, before any secret is looked up.
+/// S3's error for missing or malformed fields.
 pub fn parse(parts: &Parts) -> Result<AuthRequest, S3Error> {
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let is_presigned = PRESIGNED_PARAMETERS
@@ -107,7 +107,7 @@ pub fn parse(parts: &Parts) -> Result<AuthRequest, S3Error> {
     }
 }
 
-/// The payload claim of a request's header, if it has one.
+/// Parses the `x-amz-content-sha256` header, if the request has one.
 pub(super) fn payload_header(parts: &Parts) -> Result<Option<PayloadClaim>, S3Error> {
     let mut values = parts.headers.get_all(CONTENT_SHA256).iter();
     match (values.next(), values.next()) {
@@ -119,10 +119,11 @@ pub(super) fn payload_header(parts: &Parts) -> Result<Option<PayloadClaim>, S3Er
     }
 }
 
-/// Reads the claim of a request to another service, whose body is signed without a header that says so.
+/// Parses the signature fields of a request to another service, such as IAM or STS. Such a request signs its body's hash without
+/// declaring it in a header, so the caller supplies `body_hash`.
 ///
 /// # Errors
-/// As [`parse`]; also if it is not signed in its `Authorization` header.
+/// The errors of [`parse`]. Also fails unless the request has exactly one `Authorization` header.
 pub fn parse_for(
     service: Service,
     parts: &Parts,
@@ -135,7 +136,8 @@ pub fn parse_for(
     parse_header(value, parts, service, || Ok(PayloadClaim::hash(body_hash)))
 }
 
-/// The service that the `Authorization` header names; `None`: S3, or nothing that can be read.
+/// Returns IAM or STS if the `Authorization` header is signed for that service. Returns `None` for S3, and for a missing or
+/// malformed header.
 #[must_use]
 pub fn other_service(parts: &Parts) -> Option<Service> {
     let text = parts.headers.get(AUTHORIZATION)?.to_str().ok()?;
@@ -167,6 +169,7 @@ fn parse_header(
         version_2::SCHEME => return Version2Auth::of_header(fields).map(AuthRequest::Version2),
         _ => return Err(invalid_authorization("Unsupported Authorization Type")),
     }
+
     let fields = HeaderFields::parse(fields)?;
     let credential = Credential::parse_for(service, fields.credential).map_err(malformed_header)?;
     let signed_headers = signed_headers(fields.signed_headers).map_err(malformed_header)?;
@@ -183,6 +186,7 @@ fn parse_header(
             time.day()
         )));
     }
+
     let payload = payload()?;
     Ok(AuthRequest::Header(HeaderAuth(SignatureClaim {
         credential,
@@ -193,7 +197,7 @@ fn parse_header(
     })))
 }
 
-/// The three fields after the scheme: each exactly once, in any order, and nothing else.
+/// The fields of an `Authorization` header. Each must appear exactly once, in any order, and no others are allowed.
 struct HeaderFields<'a> {
     credential: &'a str,
     signed_headers: &'a str,
@@ -226,7 +230,8 @@ impl<'a> HeaderFields<'a> {
 }
 
 fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Error> {
-    // With two expiries, one could revive the URL, depending on who reads which: neither is accepted.
+    // Refuse repeated parameters. Otherwise a second `X-Amz-Expires` could revive an expired URL, if two checks read different
+    // copies.
     if query.has_repeated_amz_parameter() {
         return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
     }
@@ -239,6 +244,7 @@ fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Erro
              X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.",
         ));
     }
+
     let text = |name: &str| query.get_text(name).unwrap_or_default();
     match text("X-Amz-Algorithm") {
         ALGORITHM => {}
@@ -249,6 +255,7 @@ fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Erro
             ));
         }
     }
+
     let credential = Credential::parse(text("X-Amz-Credential")).map_err(|why| {
         malformed_query(format!(
             "Error parsing the X-Amz-Credential parameter; {why}"
@@ -264,18 +271,21 @@ fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Erro
             time.day()
         )));
     }
+
     let expires_s = parse_expires(text("X-Amz-Expires"))?;
     let signed_headers = signed_headers(text("X-Amz-SignedHeaders")).map_err(|why| {
         malformed_query(format!(
             "Error parsing the X-Amz-SignedHeaders parameter; {why}"
         ))
     })?;
+
     // Some SDKs move x-amz-content-sha256 into the query like any other header.
     let payload = match (payload_header(parts)?, query.get("X-Amz-Content-Sha256")) {
         (Some(claim), _) => claim,
         (None, Some(value)) => PayloadClaim::parse(value)?,
         (None, None) => PayloadClaim::unsigned(),
     };
+
     Ok(PresignedAuth {
         claim: SignatureClaim {
             credential,
@@ -302,7 +312,8 @@ fn parse_expires(text: &str) -> Result<u32, S3Error> {
     }
 }
 
-/// Reads `a;b;c`: lower case, sorted, each once. One list, one spelling, so both sides sign the same.
+/// Parses a `SignedHeaders` list such as `a;b;c`. The names must be lower case, sorted and unique, so that client and server sign
+/// the same text.
 fn signed_headers(text: &str) -> Result<Vec<HeaderName>, &'static str> {
     let mut names: Vec<HeaderName> = Vec::new();
     for name in text.split(';') {

@@ -1,11 +1,12 @@
-//! What a request says about its body in `x-amz-content-sha256`, and what is proven about it.
+//! Parses `x-amz-content-sha256`, which says how a request's body is encoded and signed.
 
 use super::chunk_signer::ChunkSigner;
 use super::form::FileSize;
 use crate::error::{ErrorCode, S3Error};
 use crate::sha256::from_hex;
 
-/// What the client claims; the text is signed as it was sent.
+/// The unverified value of `x-amz-content-sha256`. `text` keeps it exactly as it was sent, because the signature covers that
+/// text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PayloadClaim {
     pub(super) text: String,
@@ -39,7 +40,7 @@ pub enum PayloadMode {
 }
 
 impl PayloadMode {
-    /// The value of `x-amz-content-sha256` that stands for it; `None` for a form, which has none.
+    /// Returns the value of `x-amz-content-sha256` for this mode, or `None` for a form upload, which has no such header.
     #[must_use]
     pub fn content_sha256(&self) -> Option<String> {
         let keyword = match self {
@@ -75,7 +76,7 @@ impl PayloadClaim {
         }
     }
 
-    /// A body of this hash, whatever a header says.
+    /// Creates the claim from a body's computed SHA-256, instead of from a header.
     pub(super) fn hash(hash: [u8; 32]) -> Self {
         Self {
             text: hex::encode(hash),
@@ -83,7 +84,7 @@ impl PayloadClaim {
         }
     }
 
-    /// Reads the header's or the parameter's value.
+    /// Parses the value of `x-amz-content-sha256`, from a header or a query parameter.
     ///
     /// # Errors
     /// `NotImplemented` for Signature Version 4A's keywords, `InvalidArgument` for anything but a keyword or hash.
@@ -107,6 +108,7 @@ impl PayloadClaim {
                 )
             })?),
         };
+
         Ok(Self {
             text: text.into_owned(),
             kind,

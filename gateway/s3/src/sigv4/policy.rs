@@ -1,4 +1,4 @@
-//! The signature of a form upload: over the base64 of its policy alone
+//! Verifies the signature of a form upload, which covers only the base64 text of its policy
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-authentication-HTTPPOST.html>).
 
 use super::chunk_signer::{decode_signature, is_signature};
@@ -42,6 +42,7 @@ mod tests {
         let check = |secret, day, region, policy, signature: &str| {
             verify_policy_signature(secret, day, region, policy, signature).is_ok()
         };
+
         assert!(check("secret", "20130524", "us-east-1", "e30=", &signature));
         assert!(!check("other", "20130524", "us-east-1", "e30=", &signature));
         assert!(!check(

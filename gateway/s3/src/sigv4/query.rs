@@ -1,4 +1,4 @@
-//! The query as signing sees it: decoded pairs, sorted again when they are spelt canonically.
+//! Parses the query for signature verification, and writes it in canonical form: encoded again, and sorted.
 //!
 //! `+` is a space here, as in every form encoding. The parameters are interpreted in `route`.
 
@@ -56,7 +56,7 @@ impl Query {
             .map(|(_, v)| v.as_slice())
     }
 
-    /// The first value of a parameter that has to be text.
+    /// Returns the first value of a parameter, or `None` if it is absent or not UTF-8.
     pub(super) fn get_text(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.get(name)?).ok()
     }
@@ -73,13 +73,14 @@ impl Query {
         names.windows(2).any(|pair| pair[0] == pair[1])
     }
 
-    /// The query as MinIO's clients sign it, if it may have one of their lists: they do not sort the values.
+    /// Returns a copy of the query whose canonical form leaves the values of repeated parameters unsorted, as MinIO's clients
+    /// sign them. Returns `None` unless the request is for MinIO's admin API or listens for events.
     pub(super) fn with_unsorted_lists(&self, service: Service) -> Option<Self> {
         let has_lists = service == Service::MinioAdmin || self.get(crate::query::EVENTS).is_some();
         has_lists.then(|| Self(self.0.clone(), ValueOrder::AsSent))
     }
 
-    /// Every parameter, known or not, but the signature itself; sorted by its encoded form.
+    /// Returns the canonical query string: all parameters except the signature, percent-encoded and then sorted.
     pub(super) fn canonical(&self) -> String {
         let mut pairs: Vec<(String, String)> = self
             .0
@@ -119,7 +120,7 @@ mod tests {
     fn every_parameter_is_canonical_and_sorted_by_its_encoded_form() {
         let query = Query::parse("b=2&a&c=x+y%2F&&b=1&X-Amz-Signature=ff&=e").unwrap();
         assert_eq!(query.canonical(), "=e&a=&b=1&b=2&c=x%20y%2F");
-        // `%C3` sorts before `a`, as bytes of the encoded form do.
+        // Parameters are sorted after encoding, so `%C3` comes before `a`.
         assert_eq!(
             Query::parse("a=1&\u{e9}=2").unwrap().canonical(),
             "%C3%A9=2&a=1"

@@ -6,7 +6,7 @@ use time::{Date, Month, OffsetDateTime, Time};
 
 pub(super) const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 
-/// A time in whole seconds, with the spelling that was signed.
+/// A request's signing time, both in seconds and as the text that the signature covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RequestTime {
     unix_s: i64,
@@ -60,7 +60,7 @@ impl RequestTime {
         })
     }
 
-    /// A moment, spelt in the basic form.
+    /// Converts a system time, formatting its text as `YYYYMMDDTHHMMSSZ`.
     fn from_system_time(moment: SystemTime) -> Self {
         let moment = OffsetDateTime::from(moment);
         Self {
@@ -82,23 +82,23 @@ impl RequestTime {
         self.unix_s
     }
 
-    /// The spelling that was signed.
+    /// Returns the time as the signature covers it: `YYYYMMDDTHHMMSSZ`.
     pub(super) fn basic(&self) -> &str {
         &self.basic
     }
 
-    /// `YYYYMMDD`, as the scope has it.
+    /// Returns the date as it appears in a credential scope: `YYYYMMDD`.
     pub(super) fn day(&self) -> &str {
         self.basic.get(..8).unwrap_or_default()
     }
 
-    /// The moment, for deriving the day's key. Times before 1970 are refused long before a key is derived.
+    /// Converts to a system time, for deriving the day's signing key. Times before 1970 become 1970.
     pub(super) fn to_system_time(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_secs(u64::try_from(self.unix_s).unwrap_or(0))
     }
 }
 
-/// A number of seconds since 1970 as error documents show it.
+/// Formats seconds since 1970 for error documents, as in `2013-05-24T00:00:00Z`.
 pub(super) fn extended(unix_s: i64) -> String {
     OffsetDateTime::from_unix_timestamp(unix_s).map_or_else(
         |_| unix_s.to_string(),

@@ -14,7 +14,7 @@ pub enum Service {
 }
 
 impl Service {
-    /// Its name in a scope.
+    /// Returns the service's name in a credential scope.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,11 +35,11 @@ pub(super) struct Credential {
     pub(super) service: Service,
 }
 
-/// No key has a longer id, and one would only fill logs.
+/// The maximum length of an access key id. No real id is longer, and accepting longer ones would let clients flood the logs.
 const ACCESS_KEY_ID_CHARS_MAX: usize = 128;
 
 impl Credential {
-    /// Reads a credential for S3; the error is S3's sentence about it.
+    /// Parses a credential for S3. On failure, returns S3's error message.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         Self::parse_for(Service::S3, text)
     }
@@ -57,6 +57,7 @@ impl Credential {
         ) else {
             return Err(FORM);
         };
+
         let is_plain = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_graphic());
         if !is_plain(access_key_id)
             || access_key_id.len() > ACCESS_KEY_ID_CHARS_MAX
@@ -75,6 +76,7 @@ impl Credential {
                 "incorrect date format. This date in the credential must be in the format \"yyyyMMdd\".",
             );
         }
+
         Ok(Self {
             access_key_id: access_key_id.to_owned(),
             day: day.to_owned(),

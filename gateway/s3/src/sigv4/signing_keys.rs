@@ -6,16 +6,16 @@ use aws_sigv4::sign::v4::generate_signing_key;
 use quick_cache::sync::Cache;
 use std::sync::Arc;
 
-/// About 1.5 MiB of keys.
+/// The number of signing keys to cache. They take about 1.5 MiB.
 const SIGNING_KEYS_MAX: usize = 1024;
 
 pub(super) struct SigningKey {
     pub(super) bytes: [u8; 32],
-    /// An HMAC with that key, ready to sign.
+    /// An HMAC that is already initialised with `bytes`.
     pub(super) hmac: Hmac,
 }
 
-/// Recently used keys, indexed by a hash of the four values that each is derived from.
+/// A cache of signing keys, indexed by a hash of the secret, day, region and service that each is derived from.
 pub(super) struct SigningKeys(Cache<[u8; 32], Arc<SigningKey>>);
 
 impl SigningKeys {
@@ -23,7 +23,7 @@ impl SigningKeys {
         Self(Cache::new(SIGNING_KEYS_MAX))
     }
 
-    /// The key that the claim must be signed with.
+    /// Returns the signing key for `secret` and the claim's day, region and service. Derives the key if it is not cached.
     pub(super) fn of(&self, secret: &str, claim: &SignatureClaim) -> Arc<SigningKey> {
         let (region, service) = (&claim.credential.region, claim.credential.service.name());
         let mut hasher = blake3::Hasher::new();

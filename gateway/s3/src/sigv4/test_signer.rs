@@ -1,4 +1,4 @@
-//! A client for tests: signs requests, rightly or as wrongly as a test wishes.
+//! A client for tests, which signs requests correctly or with deliberate mistakes.
 
 use super::canonical::{canonical_request, decode};
 use super::chunk_signer::ChunkSigner;
@@ -22,13 +22,13 @@ pub(crate) fn now() -> SystemTime {
     RequestTime::parse_basic(NOW).unwrap().to_system_time()
 }
 
-/// A request in the making. Public fields: a test bends what it wants.
+/// A request to be signed. The fields are public so that a test can make any of them invalid.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) method: &'static str,
     pub(crate) uri: String,
     pub(crate) headers: Vec<(&'static str, String)>,
-    /// `None`: all of `headers`.
+    /// The `SignedHeaders` list. If it is `None`, all of `headers` are signed.
     pub(crate) signed_headers: Option<String>,
     pub(crate) credential: String,
     pub(crate) secret: &'static str,
@@ -112,6 +112,7 @@ impl Client {
             &names,
             payload,
         );
+
         let scope = self
             .credential
             .split_once('/')
@@ -121,13 +122,14 @@ impl Client {
             self.time,
             hex::encode(Sha256::digest(canonical))
         );
+
         let fields: Vec<&str> = scope.split('/').collect();
         let day = RequestTime::parse_basic(&format!("{}T000000Z", fields[0])).unwrap();
         let key = generate_signing_key(self.secret, day.to_system_time(), fields[1], fields[2]);
         calculate_signature(key, string_to_sign.as_bytes())
     }
 
-    /// Signed in the header.
+    /// Returns the request with a signature in its `Authorization` header.
     pub(crate) fn sign(mut self) -> Parts {
         if !self
             .headers
@@ -153,7 +155,7 @@ impl Client {
         parts
     }
 
-    /// Signed in the query.
+    /// Returns the request as a presigned URL.
     pub(crate) fn presign(mut self) -> Parts {
         let separator = if self.uri.contains('?') { '&' } else { '?' };
         self.uri = format!(
@@ -214,12 +216,12 @@ fn key() -> [u8; 32] {
 
 const SCOPE: &str = "20130524/us-east-1/s3/aws4_request";
 
-/// The checking side of a chain of chunk signatures that begins with `seed`.
+/// Returns a verifier for a chain of chunk signatures that starts from `seed`.
 pub(crate) fn streaming_signer(seed: [u8; 32]) -> ChunkSigner {
     ChunkSigner::new(key(), SCOPE.to_owned(), NOW.to_owned(), &seed)
 }
 
-/// The signing side: the signature of a chunk behind `previous`.
+/// Signs a chunk as a client does. `previous` is the preceding signature in the chain.
 pub(crate) fn sign_chunk(previous: &str, data: &[u8]) -> String {
     let string_to_sign = format!(
         "AWS4-HMAC-SHA256-PAYLOAD\n{NOW}\n{SCOPE}\n{previous}\n\
@@ -229,7 +231,7 @@ pub(crate) fn sign_chunk(previous: &str, data: &[u8]) -> String {
     calculate_signature(key(), string_to_sign.as_bytes())
 }
 
-/// The signing side: the signature of a trailer behind `previous`.
+/// Signs a trailer as a client does. `previous` is the last chunk's signature.
 pub(crate) fn sign_trailer(previous: &str, canonical: &str) -> String {
     let string_to_sign = format!(
         "AWS4-HMAC-SHA256-TRAILER\n{NOW}\n{SCOPE}\n{previous}\n{}",

@@ -320,6 +320,7 @@ fn row_17_an_unsigned_amz_header_is_denied_by_name() {
         check_extra(&error, "HeadersNotSigned", name);
         assert!(verify(&put().header(name, "v").sign()).is_ok());
     }
+
     let two = with_header(
         with_header(put().sign(), "x-amz-meta-b", "v"),
         "x-amz-acl",
@@ -332,7 +333,7 @@ fn row_17_an_unsigned_amz_header_is_denied_by_name() {
     );
 }
 
-/// Its value stands in the canonical request, signed header or not.
+/// The value of `x-amz-content-sha256` is part of the canonical request, even if `SignedHeaders` does not list it.
 #[test]
 fn an_unsigned_payload_header_is_covered_all_the_same() {
     let mut client = put();
@@ -461,6 +462,7 @@ fn row_28_a_signature_is_64_hex_digits() {
             403,
         );
     }
+
     let change = |value: String| {
         format!(
             "{}Signature={long}",
@@ -472,6 +474,7 @@ fn row_28_a_signature_is_64_hex_digits() {
         ErrorCode::SignatureDoesNotMatch,
         403,
     );
+
     let upper = |value: String| {
         let (head, signature) = value.split_once("Signature=").unwrap();
         format!("{head}Signature={}", signature.to_ascii_uppercase())
@@ -539,11 +542,12 @@ fn a_request_to_iam_is_signed_for_it_with_the_hash_of_its_body() {
     let body = b"Action=ListUsers&Version=2010-05-08";
     let hash: [u8; 32] = Sha256::digest(body).into();
     let mut client = Client::new("POST", "/").payload(&hex::encode(hash));
-    // In whatever region: there is one IAM for all.
+    // IAM is global, so any region is accepted.
     client.credential = client.credential.replace("us-east-1/s3", "aws-global/iam");
     let mut parts = client.sign();
     let service = super::other_service(&parts);
     assert_eq!(service, Some(super::Service::Iam));
+
     let verify = |parts: &http::request::Parts, service, hash| {
         let auth = super::parse_for(service, parts, hash)?;
         let verifier = super::Verifier::new("us-east-1");
@@ -557,7 +561,8 @@ fn a_request_to_iam_is_signed_for_it_with_the_hash_of_its_body() {
     assert!(verify(&parts, super::Service::Iam, hash).is_ok());
     assert!(verify(&parts, super::Service::Iam, [0; 32]).is_err());
     assert!(verify(&parts, super::Service::Sts, hash).is_err());
-    // It is none of S3's.
+
+    // A request that is signed for IAM is not valid for S3.
     assert!(super::parse(&parts).is_err());
     parts.headers.remove("authorization");
     assert!(verify(&parts, super::Service::Iam, hash).is_err());

@@ -1,15 +1,17 @@
 //! Signed headers that a proxy may remove or rewrite, because they describe one connection and not the request.
 //!
-//! A signature is also tried with the values that the client can have sent. None of them changes what a request does, and handlers
-//! see only the headers that arrived.
+//! If a signature does not match, verification tries again with the values that the client may have sent originally. None of
+//! these values changes what a request does, and handlers see only the headers that arrived.
 
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue, TRANSFER_ENCODING};
 
-/// Each attempt hashes the head again, for a sender who has proved nothing yet.
+/// The maximum number of header combinations to try. Each attempt hashes the request's headers again, for a sender that is not
+/// yet authenticated.
 const ATTEMPTS_MAX: usize = 24;
 
-/// The headers as they arrived, and as they may have been before a proxy.
+/// Returns candidates for the headers that the client signed, before a proxy changed them. Each header is tried with the value
+/// that arrived, and with its likely original values.
 pub(super) fn before_proxy(
     arrived: &HeaderMap,
     signed: &[HeaderName],
@@ -36,10 +38,11 @@ pub(super) fn before_proxy(
     })
 }
 
-/// The only value that an absent header can have had.
+/// Returns the value that a signed header must have had before a proxy removed it, if there is only one possibility.
 pub(super) fn implied_value(name: &HeaderName, arrived: &HeaderMap) -> Option<&'static str> {
     match name.as_str() {
-        // A chunked body may have any length, so it must not pass for an empty one.
+        // A missing length means 0 only without `Transfer-Encoding`. Otherwise a signature for an empty body would admit a
+        // chunked body of any length.
         "content-length" if !arrived.contains_key(TRANSFER_ENCODING) => Some("0"),
         "expect" => Some("100-continue"),
         "transfer-encoding" => Some("chunked"),
@@ -49,7 +52,7 @@ pub(super) fn implied_value(name: &HeaderName, arrived: &HeaderMap) -> Option<&'
 
 fn earlier_values(name: &HeaderName, arrived: &HeaderMap) -> Vec<HeaderValue> {
     let usual: &[&'static str] = match (name.as_str(), arrived.get(name)) {
-        // The gateway never compresses a response.
+        // Any `Accept-Encoding` is harmless, because the gateway never compresses a response.
         ("accept-encoding", _) => &["identity", "gzip", "gzip, deflate"],
         ("connection", _) => &["keep-alive", "Keep-Alive", "close"],
         ("host", Some(host)) => return equivalent_hosts(host.as_bytes()),
@@ -62,7 +65,8 @@ fn earlier_values(name: &HeaderName, arrived: &HeaderMap) -> Vec<HeaderValue> {
         .collect()
 }
 
-/// The same host with or without a default port. Its name may select the bucket, so `X-Forwarded-Host` never replaces it.
+/// Returns the other spellings of `host`, with a default port added or removed. `X-Forwarded-Host` is never tried, because a
+/// different host name could select a different bucket.
 fn equivalent_hosts(host: &[u8]) -> Vec<HeaderValue> {
     const PORTS: [&[u8]; 2] = [b":443", b":80"];
     let hosts = match PORTS.iter().find_map(|port| host.strip_suffix(*port)) {

@@ -1,4 +1,4 @@
-//! Verifies a claim with the signer's secret.
+//! Verifies a request's signature with the secret of its access key.
 
 use super::MAX_SKEW_S;
 use super::canonical::{canonical_request, decode, is_missing};
@@ -27,8 +27,10 @@ use std::borrow::Cow;
 use std::time::SystemTime;
 use time::OffsetDateTime;
 
-/// An authenticated or anonymous request. Invariants: only this file creates one; if it has an access key id, the signature was
-/// correct, covers `host` and every `x-amz-*` header that `check_all_signed` does not exempt, and is current.
+/// An authenticated or anonymous request. Only this file can create one.
+///
+/// If there is an access key id, the signature was correct and had not expired. A Version 4 signature also covered `host` and
+/// every `x-amz-*` header that `check_all_signed` does not exempt.
 pub struct VerifiedRequest {
     access_key_id: Option<String>,
     payload: PayloadMode,
@@ -37,12 +39,13 @@ pub struct VerifiedRequest {
     signing: SignatureInfo,
 }
 
-/// What a signature proves about itself.
+/// The version and time of a verified signature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SignatureInfo {
-    /// Whether it is Signature Version 2.
+    /// Whether the request used Signature Version 2.
     pub is_version_2: bool,
-    /// When it was made, in seconds since 1970. URLs and forms of version 2 do not say.
+    /// When the request was signed, in seconds since 1970. `None` for presigned URLs and forms of version 2, which carry no such
+    /// time.
     pub unix_s: Option<i64>,
 }
 
@@ -52,8 +55,8 @@ impl SignatureInfo {
         unix_s: None,
     };
 
-    /// This signature as policies see it. A signature without a date, or a form that is dated in the future, may be of any age. It
-    /// counts as made in 1970, so that it escapes no limit on `s3:signatureAge`.
+    /// Returns the signature's details for policy evaluation, with a missing or future time replaced by 1970. Such a signature
+    /// could be of any age, so it must not pass a limit on `s3:signatureAge`.
     #[must_use]
     pub fn with_credible_time(self, now_ms: u64) -> Self {
         let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
@@ -81,7 +84,7 @@ impl VerifiedRequest {
         self.signing
     }
 
-    /// Who signed it; `None`: the request is anonymous.
+    /// Returns the id of the access key that signed the request, or `None` for an anonymous request.
     #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
         self.access_key_id.as_deref()
@@ -99,13 +102,14 @@ impl VerifiedRequest {
         &self.signed_headers
     }
 
-    /// Whether it came as a presigned URL.
+    /// Returns whether the request used a presigned URL.
     #[must_use]
     pub const fn is_presigned(&self) -> bool {
         self.is_presigned
     }
 
-    /// The sender of a form. The signature covers the form's policy, which in turn covers every field.
+    /// Creates the verified request for a form upload. It has no signed headers: the signature covers the form's policy, which in
+    /// turn restricts the fields.
     pub(super) fn of_form(access_key_id: Option<String>, signing: SignatureInfo) -> Self {
         Self {
             access_key_id,
@@ -125,7 +129,7 @@ impl VerifiedRequest {
         }
     }
 
-    /// For every operation but PutObject and UploadPart: refuses a body in chunks.
+    /// Refuses an `aws-chunked` body. Call this for every operation except PutObject and UploadPart.
     ///
     /// # Errors
     /// `InvalidRequest`.
@@ -158,7 +162,8 @@ impl Verifier {
         }
     }
 
-    /// Also accepts Signature Version 2. That version signs the bucket in the Host, which is found with these domains.
+    /// Makes the verifier also accept Signature Version 2. That version signs the bucket's name, so `base_domains` are needed to
+    /// find the bucket in the `Host`.
     #[must_use]
     pub fn allowing_version_2(self, base_domains: Vec<String>) -> Self {
         Self {
@@ -214,15 +219,16 @@ impl Verifier {
             },
             access_key_id: Some(auth.access_key_id.clone()),
             is_presigned: auth.is_presigned(),
-            // It says no more about the body than an anonymous request does.
+            // Version 2 does not sign the body, so the body is treated like that of an anonymous request.
             ..admit_anonymous(parts)?
         })
     }
 
-    /// Verifies what [`super::parse()`] read from the same request, with the secret of the access key id it named.
+    /// Verifies a request's signature. `auth` must come from [`super::parse()`] on the same request, and `secret` must belong to
+    /// its access key.
     ///
     /// # Errors
-    /// S3's error for a claim that is false, expired, or for another region, and for unsigned headers.
+    /// S3's error for a signature that is wrong, expired or for another region, and for unsigned headers.
     pub fn verify(
         &self,
         auth: &AuthRequest,
@@ -233,7 +239,8 @@ impl Verifier {
         self.verify_for(None, auth, parts, secret, now)
     }
 
-    /// As [`Self::verify`], but admits the operations that clients send before they know the region.
+    /// Like [`Self::verify`], but relaxes the region check for operations that clients send before they know the region, such as
+    /// GetBucketLocation.
     ///
     /// # Errors
     /// As [`Self::verify`].
@@ -266,9 +273,11 @@ impl Verifier {
                 (claim, true)
             }
         };
+
         let (signing_key, signature) = self.check_signature(claim, parts, is_presigned, secret)?;
         check_all_signed(&parts.headers, &claim.signed_headers, is_presigned)?;
         check_streaming(claim.payload.kind, &parts.method, is_presigned)?;
+
         let signer = || {
             let time = claim.time.basic().to_owned();
             ChunkSigner::new(signing_key, claim.credential.scope(), time, &signature)
@@ -290,7 +299,7 @@ impl Verifier {
         })
     }
 
-    /// SDKs read the region from the error and try again there.
+    /// Refuses a signature for another region. The error names the right region, and SDKs use it to try again.
     fn check_region(
         &self,
         claim: &SignatureClaim,
@@ -300,11 +309,11 @@ impl Verifier {
         let region = &claim.credential.region;
         let is_exempt = match operation {
             Some(Operation::GetBucketLocation) => true,
-            // There is no bucket to ask about, so clients sign as for AWS's global endpoint.
+            // There is no bucket yet whose region a client could look up, so it signs for AWS's global endpoint.
             Some(Operation::ListBuckets | Operation::CreateBucket) => region == "us-east-1",
             _ => false,
         };
-        // The other services have no regions: clients send the region of AWS's endpoint.
+        // Only S3 has a region here. For services such as IAM, clients send whatever region AWS's endpoint has.
         if is_exempt || self.accepts_region(region) || claim.credential.service != Service::S3 {
             return Ok(());
         }
@@ -315,7 +324,7 @@ impl Verifier {
         Err(error(&why).with_extra("Region", self.region.clone()))
     }
 
-    /// Returns the signing key and the signature, which seed a chain of chunk signatures.
+    /// Checks the signature. Returns the signing key and the signature, which are needed to verify a body with signed chunks.
     fn check_signature(
         &self,
         claim: &SignatureClaim,
@@ -335,6 +344,8 @@ impl Verifier {
         let spell = |query: &Query, headers: &HeaderMap| {
             canonical_request(&parts.method, &path, query, headers, names, payload)
         };
+
+        // Try the request as it arrived, and then the variants that some SDKs and proxies cause.
         if let Some(signature) = claim.signature {
             let key = self.signing_keys.of(secret, claim);
             let is_signed = |query: &Query, headers: &HeaderMap| {
@@ -356,6 +367,7 @@ impl Verifier {
                 return Ok((key.bytes, signature));
             }
         }
+
         let canonical = spell(&query, &headers);
         let text = string_to_sign(claim, &canonical).unwrap_or_default();
         Err(request_mismatch(claim, &headers, &canonical, &text))
@@ -363,15 +375,17 @@ impl Verifier {
 }
 
 fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> Option<String> {
-    // Every request comes here, and `hex::encode` pushes one character at a time.
+    // This runs for every request, so avoid `hex::encode`, which pushes one character at a time.
     let mut digits = [0; 64];
     hex::encode_to_slice(Sha256::digest(canonical), &mut digits).ok()?;
     let (hash, scope) = (str::from_utf8(&digits).ok()?, claim.credential.scope());
     Some([super::ALGORITHM, claim.time.basic(), &scope, hash].join("\n"))
 }
 
-/// The headers as the presigner of a URL saw them. Some SDKs (version 2 of JavaScript's, .NET's) move `x-amz-*` headers into the
-/// query but still sign them by name, so that whoever holds the URL need not send them.
+/// Returns the headers, plus any signed `x-amz-*` headers that are only in the query.
+///
+/// Some SDKs (JavaScript version 2, .NET) move these headers into a presigned URL, so that its holder need not send them, but
+/// still sign them as headers.
 fn with_moved<'a>(
     headers: &'a HeaderMap,
     query: &Query,
@@ -390,8 +404,8 @@ fn with_moved<'a>(
     all
 }
 
-/// The headers as boto3 and the SDKs of JavaScript and Java sign them, for which a tab inside a value is a blank like any
-/// other; Go's signs it as it is sent. `None` where there is no tab.
+/// Returns the headers with each tab replaced by a space, or `None` if there are no tabs. boto3 and the JavaScript and Java SDKs
+/// sign a tab as a space, while the Go SDK signs it unchanged.
 fn with_spaces_for_tabs(headers: &HeaderMap) -> Option<HeaderMap> {
     let has_tab = |value: &HeaderValue| value.as_bytes().contains(&b'\t');
     if !headers.values().any(has_tab) {
@@ -408,11 +422,11 @@ fn with_spaces_for_tabs(headers: &HeaderMap) -> Option<HeaderMap> {
     Some(spaced)
 }
 
-/// Admits an anonymous request, subject to policies, and reads how its body is encoded.
+/// Accepts a request as anonymous, and reads how its body is encoded. Authorization decides later what it may do.
 ///
 /// # Errors
-/// `InvalidRequest` for signed chunks, which have no seed, and for chunks where no object is uploaded;
-/// `InvalidArgument` and `NotImplemented` as for a signed request.
+/// `InvalidRequest` for signed chunks, which need a signed request, and for an `aws-chunked` body outside a PUT.
+/// `InvalidArgument` or `NotImplemented` for an invalid or unsupported `x-amz-content-sha256`.
 pub fn admit_anonymous(parts: &Parts) -> Result<VerifiedRequest, S3Error> {
     let kind = payload_header(parts)?.map_or(PayloadKind::Unsigned, |claim| claim.kind);
     check_streaming(kind, &parts.method, true)?;
@@ -465,12 +479,12 @@ fn check_lifetime(claim: &SignatureClaim, expires_s: u32, now_s: i64) -> Result<
     Ok(())
 }
 
-/// An intermediary could change a signed request's meaning by adding a header that the signature does not cover.
-/// `x-amz-content-sha256` is exempt, as in S3, because its value is always part of the canonical request. So is the request id
-/// that CloudFront adds, which nothing reads.
+/// Refuses a request unless its signature covers `host` and every `x-amz-*` header. Otherwise an intermediary could change the
+/// request's meaning by adding a header.
 ///
-/// The holder of a URL may also bring an SSE-C key that its signer never sees. Such a key is refused without the algorithm's
-/// header, which must be signed.
+/// There are three exceptions. `x-amz-content-sha256` is always part of the canonical request, so S3 exempts it too.
+/// `x-amz-cf-id` is CloudFront's request id, which nothing reads. And the holder of a presigned URL may add an SSE-C key that the
+/// signer never sees. That key is only accepted together with the SSE-C algorithm header, which must be signed.
 fn check_all_signed(
     headers: &HeaderMap,
     signed: &[HeaderName],
@@ -481,6 +495,7 @@ fn check_all_signed(
         CUSTOMER_KEY | CUSTOMER_KEY_MD5 => !is_presigned,
         name => name == HOST.as_str() || name.starts_with("x-amz-"),
     };
+
     let mut unsigned: Vec<&str> = headers
         .keys()
         .chain([&HOST])
@@ -490,6 +505,7 @@ fn check_all_signed(
     if unsigned.is_empty() {
         return Ok(());
     }
+
     unsigned.sort_unstable();
     unsigned.dedup();
     Err(S3Error::with_message(
@@ -499,7 +515,8 @@ fn check_all_signed(
     .with_extra("HeadersNotSigned", unsigned.join(", ")))
 }
 
-/// Only objects and parts may be chunked, and both use PUT. Signed chunks need an `Authorization` header to seed them.
+/// Checks that the request may have an `aws-chunked` body. Only objects and parts may, so the method must be PUT. Signed chunks
+/// also need a seed: the signature in the `Authorization` header, from which their own signatures are chained.
 fn check_streaming(kind: PayloadKind, method: &Method, has_no_seed: bool) -> Result<(), S3Error> {
     if kind.is_streaming() && method != Method::PUT {
         return Err(streaming_not_allowed());

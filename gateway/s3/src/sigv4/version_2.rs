@@ -1,8 +1,8 @@
-//! Signature Version 2, for clients that still use it: boto3 presigns URLs with it, and s3cmd
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>).
+//! Signature Version 2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>). s3cmd still uses it, and so
+//! does boto3 for presigned URLs.
 //!
-//! It covers neither the body nor most parameters, so it must be enabled on the gateway. Promises: the holder of a presigned URL
-//! cannot turn it into another operation, nor add an `x-amz-*` header.
+//! This version signs neither the body nor most parameters, so a gateway refuses it unless it is enabled. Even so, the holder of
+//! a presigned URL cannot turn it into another operation, or add an `x-amz-*` header.
 
 use super::MAX_SKEW_S;
 use super::mismatch::mismatch;
@@ -67,17 +67,18 @@ const SIGNED: &[&str] = &[
     "website",
 ];
 
-/// What a request claims.
+/// The fields of a Version 2 signature, not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version2Auth {
     pub(super) access_key_id: String,
     signature: String,
-    /// When a presigned URL expires, as it was signed; `None`: signed in the header.
+    /// The `Expires` parameter of a presigned URL, exactly as it was signed. `None` if the signature is in the `Authorization`
+    /// header.
     expires: Option<String>,
 }
 
 impl Version2Auth {
-    /// Reads what follows the scheme in the header.
+    /// Parses the `ACCESS_KEY_ID:SIGNATURE` part of an `Authorization` header.
     pub(super) fn of_header(credentials: &str) -> Result<Self, S3Error> {
         let (access_key_id, signature) = credentials.split_once(':').ok_or_else(|| {
             invalid_authorization(
@@ -111,7 +112,7 @@ impl Version2Auth {
         self.expires.is_some()
     }
 
-    /// Verifies the signature. Returns when it was made, if it says so.
+    /// Verifies the signature. Returns the signing time in seconds since 1970, or `None` for a presigned URL, which has none.
     pub(super) fn check(
         &self,
         parts: &Parts,
@@ -127,7 +128,9 @@ impl Version2Auth {
             }
             None => Some(check_time(&parts.headers, now_s)?),
         };
-        // A bucket may be signed as if a slash followed. After a key, the slash would name a different object.
+
+        // Clients may sign `/bucket` as `/bucket/`, so try both. Do not do that for a key, where the slash would name a different
+        // object.
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         let is_in_host = host.is_some_and(|host| bucket_label(host, base_domains).is_some());
         let has_key = is_in_host || parts.uri.path().trim_start_matches('/').contains('/');
@@ -139,6 +142,7 @@ impl Version2Auth {
         if is_signed {
             return Ok(signed_s);
         }
+
         let text = self.string_to_sign(parts, base_domains, "")?;
         Err(mismatch(&self.access_key_id, &text, &self.signature))
     }
@@ -153,7 +157,7 @@ impl Version2Auth {
         // A presigned URL carries headers as query parameters.
         let merged = with_query_headers(&parts.headers, &Parameters::parse(raw_query)?)?;
         let mut headers = merged.unwrap_or_else(|| parts.headers.clone());
-        // The token is signed as a header, too.
+        // A session token in the query is also signed as if it were a header.
         let query = Query::parse(raw_query)?;
         if let Some(token) = query.get_in_any_case(SESSION_TOKEN)
             && self.is_presigned()
@@ -161,6 +165,7 @@ impl Version2Auth {
             let token = HeaderValue::from_bytes(token);
             headers.append(SESSION_TOKEN, token.map_err(|_| ErrorCode::InvalidToken)?);
         }
+
         let value = |name: &str| headers.get(name).map_or(&b""[..], |value| value.as_bytes());
         let date = match &self.expires {
             Some(expires) => expires.as_bytes(),
@@ -177,6 +182,7 @@ impl Version2Auth {
             text.extend_from_slice(line);
             text.push(b'\n');
         }
+
         let names: BTreeSet<&str> = headers.keys().map(http::HeaderName::as_str).collect();
         for name in names.into_iter().filter(|name| name.starts_with("x-amz-")) {
             text.extend_from_slice(name.as_bytes());
@@ -186,6 +192,7 @@ impl Version2Auth {
             }
             text.push(b'\n');
         }
+
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         if let Some(bucket) = host.and_then(|host| bucket_label(host, base_domains)) {
             text.push(b'/');
@@ -207,12 +214,13 @@ fn signed_parameters(raw_query: &str) -> Result<Vec<u8>, S3Error> {
             None => (pair, None),
             Some((name, value)) => (name, Some(value)),
         };
-        // Decoded as the handler reads it: `%61cl` is `acl`.
+        // Decode the name first, because the handler does so too: `%61cl` means `acl`.
         let name = decode(name)?;
         if SIGNED.iter().any(|known| known.as_bytes() == &name[..]) {
             signed.push((name, value));
         }
     }
+
     signed.sort_unstable();
     let mut text = Vec::new();
     for (i, (name, value)) in signed.into_iter().enumerate() {
@@ -226,7 +234,7 @@ fn signed_parameters(raw_query: &str) -> Result<Vec<u8>, S3Error> {
     Ok(text)
 }
 
-/// Compares in constant time.
+/// Returns whether `base64` is the signature of `text` under `secret`. The comparison takes constant time.
 pub(super) fn is_signature(secret: &str, text: &[u8], base64: &str) -> bool {
     let mut mac =
         Hmac::<Sha1>::new_from_slice(secret.as_bytes()).expect("HMAC takes a key of any length");
@@ -235,7 +243,8 @@ pub(super) fn is_signature(secret: &str, text: &[u8], base64: &str) -> bool {
     signature.is_ok_and(|signature| mac.verify_slice(&signature).is_ok())
 }
 
-/// A URL for an object must not become one for its retention, which the signature would not show.
+/// Refuses sub-resources that Version 2 does not sign. Otherwise the holder of a presigned URL could append `?retention`, for
+/// example, and the signature would still match.
 fn check_sub_resources(parts: &Parts) -> Result<(), S3Error> {
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let mut known = SERVED.iter().chain(NOT_SERVED);

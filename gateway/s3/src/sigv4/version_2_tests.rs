@@ -47,7 +47,7 @@ fn the_documented_requests_are_signed() {
     let verified = verify_at(&object, NOW_S).unwrap();
     assert_eq!(verified.access_key_id(), Some("AKIAIOSFODNN7EXAMPLE"));
     assert!(!verified.is_presigned());
-    // Its parameters are not signed.
+    // Version 2 does not sign the parameters of a listing.
     let list = get(
         "/?prefix=photos&max-keys=50",
         &sign("GET\n\n\nTue, 27 Mar 2007 19:36:42 +0000\n/awsexamplebucket1/"),
@@ -90,6 +90,7 @@ fn a_presigned_url_means_one_thing_until_it_ends() {
     let good = url("/bkt/k?x-amz-meta-a=b");
     assert!(verify_at(&good, NOW_S).unwrap().is_presigned());
     assert_eq!(code(&good, 1_175_024_301), Some(ErrorCode::AccessDenied));
+
     for (uri, owed) in [
         ("/bkt/k", ErrorCode::SignatureDoesNotMatch),
         ("/bkt/k?x-amz-meta-a=c", ErrorCode::SignatureDoesNotMatch),
@@ -106,11 +107,12 @@ fn a_presigned_url_means_one_thing_until_it_ends() {
     ] {
         assert_eq!(code(&url(uri), NOW_S), Some(owed), "{uri}");
     }
+
     let never = presigned("PUT", "/bkt/k", "PUT\n\n\nsoon\n/bkt/k", "soon");
     assert_eq!(code(&never, NOW_S), Some(ErrorCode::AccessDenied));
 }
 
-/// As boto3 signs it: as a header, which then moves into the query.
+/// boto3 signs the session token as a header, and then moves it into the query.
 #[test]
 fn a_presigned_url_has_its_session_token_signed() {
     let expires = "1175024300";

@@ -27,6 +27,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
         code: ErrorCode::MalformedACLError,
         ..error
     };
+
     let (mut owner, mut list) = (None, None);
     let (mut named, mut permission) = (None, None);
     let mut grants = Vec::new();
@@ -71,6 +72,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
         ElementEvent::Close(..) => Err(unexpected()),
     });
     walked.map_err(of_acl)?;
+
     let owner = owner.filter(|id: &String| !id.is_empty());
     let owner = owner.ok_or_else(|| of_acl(missing("Owner/ID")))?;
     list.ok_or_else(|| of_acl(missing("AccessControlList")))?;
@@ -90,6 +92,7 @@ pub fn write_access_control(list: &AccessList) -> String {
     let mut document = Document::new(ROOT);
     document.owner("Owner", &shown(&list.owner));
     document.open("AccessControlList");
+
     for grant in list.grants() {
         document.open("Grant");
         match (&grant.grantee, group_uri(&grant.grantee)) {
@@ -110,6 +113,7 @@ pub fn write_access_control(list: &AccessList) -> String {
         document.optional("Permission", name.map(|(_, name)| *name));
         document.close("Grant");
     }
+
     document.close("AccessControlList");
     document.finish()
 }
@@ -167,6 +171,7 @@ mod tests {
             "<Grantee><ID>me</ID></Grantee>",
             "<Permission>FULL_CONTROL</Permission>",
         );
+
         let granted = RequestedAcl::Grants(vec![Grant::full("me")]);
         assert_eq!(grant(&format!("{me}{all}")), Ok(("me".to_owned(), granted)));
         for odd in [
@@ -178,6 +183,7 @@ mod tests {
         ] {
             assert_eq!(grant(&odd), Err(ErrorCode::MalformedACLError), "{odd}");
         }
+
         for odd in [
             "",
             owner,

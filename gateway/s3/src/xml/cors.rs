@@ -16,7 +16,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 /// Reads the body of a request that sets rules.
 ///
 /// # Errors
-/// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not have.
+/// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not allow.
 pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
     let (mut rules, mut rule) = (Vec::new(), CorsRule::default());
     walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| match path {
@@ -34,6 +34,7 @@ pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
         ["CORSRule", name] => take(&mut rule, name, text.trim()),
         _ => Err(unexpected()),
     })?;
+
     match rules.len() {
         0 => Err(missing("CORSRule")),
         1..=RULES_MAX => {
@@ -88,7 +89,7 @@ fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
     }
 }
 
-/// The characters allowed in a header name (RFC 9110, 5.6.2), which include `*`.
+/// Returns whether `text` is a valid header name (RFC 9110, 5.6.2). Such a name may contain `*`.
 fn is_name(text: &str) -> bool {
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_token)
@@ -155,6 +156,7 @@ mod tests {
         ] {
             assert_eq!(read(odd), Err(ErrorCode::MalformedXML), "{odd}");
         }
+
         for odd in [
             "<MaxAgeSeconds>-1</MaxAgeSeconds>",
             "<MaxAgeSeconds>1</MaxAgeSeconds><MaxAgeSeconds>2</MaxAgeSeconds>",
@@ -172,6 +174,7 @@ mod tests {
         ] {
             assert_eq!(rule(odd), Err(ErrorCode::InvalidRequest), "{odd}");
         }
+
         let one = format!("<CORSRule>{LEAST}</CORSRule>");
         assert!(read(&one.repeat(100)).is_ok());
         assert_eq!(read(&one.repeat(101)), Err(ErrorCode::InvalidRequest));

@@ -1,4 +1,5 @@
-//! What holds for every setting's document: it fits at its documented counts, its Get is a valid Put, and a refusal names its cause.
+//! Tests that apply to every bucket setting. The documented number of rules fits the size limit, the document from a Get can be
+//! Put again, and errors name their cause.
 
 use super::{access_control, cors, lifecycle, notification, object_lock, replication, website};
 use crate::error::{ErrorCode, S3Error};
@@ -28,7 +29,8 @@ fn xml(path: &str, inner: &str) -> String {
     })
 }
 
-/// `count` rules. In each, `#ID` and `#KEY` become distinct texts of the greatest length, and `#N` its number.
+/// Repeats `rule` `count` times. In each copy, `#ID` and `#KEY` become unique texts of the maximum length, and `#N` becomes the
+/// copy's number.
 fn rules(count: usize, rule: &str) -> String {
     let one = |n: usize| {
         rule.replace("#ID", &format!("{n:0255}"))
@@ -65,6 +67,7 @@ fn the_documented_counts_fit_and_what_is_returned_is_accepted() {
     let route = "<RoutingRule><Condition><KeyPrefixEquals>#KEY</KeyPrefixEquals></Condition>\
         <Redirect><ReplaceKeyWith>#KEY</ReplaceKeyWith></Redirect></RoutingRule>";
     let site = xml("IndexDocument/Suffix", "i") + &xml("RoutingRules", &rules(50, route));
+
     for (operation, round_trip, document) in [
         (
             Operation::PutBucketLifecycleConfiguration,

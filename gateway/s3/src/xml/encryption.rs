@@ -13,7 +13,7 @@ const ROOT: &str = "ServerSideEncryptionConfiguration";
 const DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
 const BLOCKED: &str = "BlockedEncryptionTypes";
 
-/// What a document says. It may leave out either half of the setting: the default, or the block on SSE-C.
+/// The rule in a PutBucketEncryption request. It may leave out the default encryption, or whether SSE-C is blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptionRule {
     default: Option<ManagedEncryption>,
@@ -22,7 +22,8 @@ pub struct EncryptionRule {
 }
 
 impl EncryptionRule {
-    /// The setting after this rule, which keeps the half that it does not mention. The bucket key belongs to the default.
+    /// Applies this rule to the setting `before`. Whatever the rule leaves out keeps its value, with one exception: a new default
+    /// encryption resets `bucket_key`.
     #[must_use]
     pub fn applied_to(&self, before: BucketEncryption) -> BucketEncryption {
         BucketEncryption {
@@ -35,7 +36,7 @@ impl EncryptionRule {
     }
 }
 
-/// Reads a document as the whole setting.
+/// Parses a document as a complete setting, without merging it with an earlier one.
 ///
 /// # Errors
 /// As [`read_encryption_rule`].
@@ -43,7 +44,7 @@ pub fn read_encryption(document: &[u8]) -> Result<BucketEncryption, S3Error> {
     Ok(read_encryption_rule(document)?.applied_to(BucketEncryption::default()))
 }
 
-/// Reads the body of PutBucketEncryption, which has exactly one rule. As on AWS, its key need not exist yet.
+/// Reads the body of PutBucketEncryption, which has exactly one rule. As on AWS, the KMS key need not exist yet.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`, `InvalidArgument`, `NotImplemented`.
@@ -69,6 +70,7 @@ pub fn read_encryption_rule(document: &[u8]) -> Result<EncryptionRule, S3Error> 
         };
         set_once(slot, text.trim().to_owned())
     })?;
+
     let default = match algorithm.as_deref() {
         Some(name) => Some(ManagedEncryption::new(
             read_algorithm(name)?,
@@ -82,6 +84,7 @@ pub fn read_encryption_rule(document: &[u8]) -> Result<EncryptionRule, S3Error> 
             )));
         }
     };
+
     let bucket_key = bucket_key.map(|text| boolean("BucketKeyEnabled", &text));
     Ok(EncryptionRule {
         default,

@@ -17,7 +17,7 @@ pub fn push_text(xml: &mut String, text: &str) {
     push(xml, text, |xml, _| xml.push('\u{fffd}'));
 }
 
-/// Like [`push_text`], for a name that the client learns from the document, and will use.
+/// Like [`push_text`], but for a name that the client needs exactly, such as a key in a listing.
 ///
 /// A character that XML 1.0 forbids becomes a reference such as `&#x1;`, as S3 writes it. Strict parsers refuse the document
 /// (<https://github.com/boto/botocore/issues/3496>), and the others get the exact name. With an altered name, a client would

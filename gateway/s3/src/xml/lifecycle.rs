@@ -12,7 +12,7 @@ use crate::lifecycle::{Expiration, Filter, FilterPlace, Lifecycle, Rule, Transit
 use std::collections::BTreeSet;
 
 const ROOT: &str = "LifecycleConfiguration";
-/// The largest document.
+/// The maximum size of a lifecycle document.
 pub const LIFECYCLE_BYTES_MAX: usize = RULES_BYTES_MAX;
 const RULES_MAX: usize = 1_000;
 
@@ -34,6 +34,7 @@ pub fn read_lifecycle(
         ["Rule", path @ ..] => draft.take(path, text),
         _ => Err(unexpected()),
     })?;
+
     check_count("Rule", rules.len(), RULES_MAX)?;
     check_version(&rules)?;
     let rules = rules.into_iter().map(|draft| draft.finish(&mut new_id));
@@ -46,12 +47,13 @@ pub fn read_lifecycle(
             &twice.id,
         ));
     }
+
     let lifecycle = Lifecycle { rules, smallest };
     check_written(&write_lifecycle(&lifecycle), LIFECYCLE_BYTES_MAX)?;
     Ok(lifecycle)
 }
 
-/// Prefixes in the rules themselves belong to the first version of the API, and cannot be mixed with filters.
+/// Refuses a document that mixes the two versions of the API: rules with a bare `Prefix`, and rules with a `Filter`.
 fn check_version(rules: &[RuleBuilder]) -> Result<(), S3Error> {
     if !rules.iter().any(RuleBuilder::has_filter) || !rules.iter().any(RuleBuilder::has_prefix) {
         return Ok(());
@@ -110,6 +112,7 @@ fn write_actions(document: &mut Document, rule: &Rule) {
     for transition in &rule.transitions {
         write_transition(document, transition);
     }
+
     if let Some(expiration) = rule.expiration {
         document.open("Expiration");
         match expiration {
@@ -121,12 +124,14 @@ fn write_actions(document: &mut Document, rule: &Rule) {
         }
         document.close("Expiration");
     }
+
     if let Some(older) = rule.older {
         document.open("NoncurrentVersionExpiration");
         document.value("NoncurrentDays", older.days);
         document.optional_value("NewerNoncurrentVersions", older.newer);
         document.close("NoncurrentVersionExpiration");
     }
+
     if let Some(days) = rule.abort_days {
         document.open("AbortIncompleteMultipartUpload");
         document.value("DaysAfterInitiation", days);

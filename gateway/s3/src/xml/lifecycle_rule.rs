@@ -13,7 +13,7 @@ use crate::time::parse_iso8601;
 use ringfort_types::labels::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// In UTF-16 code units, as S3 counts.
+/// The maximum length of a rule's id. S3 counts in UTF-16 code units.
 const ID_MAX: usize = 255;
 const PREFIX_BYTES_MAX: usize = 1_024;
 const DAY_MS: u64 = 86_400_000;
@@ -45,12 +45,12 @@ const TRANSITION: [&str; 5] = [
     "NewerNoncurrentVersions",
 ];
 
-/// What the document says of a rule.
+/// Collects the elements of one lifecycle rule while the document is parsed.
 #[derive(Default)]
 pub(super) struct RuleBuilder {
-    /// Text by its path below the rule.
+    /// The text of each element, keyed by its path inside the rule, such as `Expiration/Days`.
     texts: BTreeMap<&'static str, String>,
-    /// The conditions in `Filter`, and those in its `And`.
+    /// The conditions directly inside `Filter`. Those inside `Filter/And` are in `joined`.
     plain: Conditions,
     joined: Conditions,
     has_and: bool,
@@ -133,7 +133,7 @@ impl RuleBuilder {
         self.texts.contains_key("Prefix")
     }
 
-    /// The rule; one without an id gets a new one.
+    /// Validates the collected elements and builds the rule. A rule without an id gets one from `new_id`.
     pub(super) fn finish(mut self, new_id: &mut impl FnMut() -> String) -> Result<Rule, S3Error> {
         let id = match self.texts.remove("ID") {
             Some(id) if !id.is_empty() => id,
@@ -143,6 +143,7 @@ impl RuleBuilder {
             let message = "ID length should not exceed allowed limit of 255";
             return Err(S3Error::invalid_argument(message, "ID", id));
         }
+
         let is_enabled = is_enabled("Rule/Status", self.text("Status"))?;
         let expiration = self.expiration()?;
         let older = self.older()?;
@@ -162,6 +163,7 @@ impl RuleBuilder {
                 "At least one action needs to be specified in a rule",
             ));
         }
+
         let filter = self.filter()?;
         if abort_days.is_some() {
             check_bare(&filter, "AbortIncompleteMultipartUpload")?;
@@ -174,6 +176,7 @@ impl RuleBuilder {
                 "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
             ));
         }
+
         let rule = Rule {
             id,
             is_enabled,
@@ -254,6 +257,7 @@ impl RuleBuilder {
                 ));
             }
         };
+
         let conditions = match place {
             FilterPlace::And => std::mem::take(&mut self.joined),
             FilterPlace::Filter | FilterPlace::Rule => std::mem::take(&mut self.plain),
@@ -280,6 +284,7 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
             "The maximum size of a prefix is 1024.",
         ));
     }
+
     if filter.size_above.is_some_and(|size| size > SIZE_MAX) {
         return Err(S3Error::invalid_request(
             "'ObjectSizeGreaterThan' should be between 0 and 1099511627776000.",
@@ -318,7 +323,7 @@ fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     Ok(tags)
 }
 
-/// Neither uploads nor delete markers have tags or a size.
+/// Refuses a filter on tags or size. Call this for actions on uploads or delete markers, which have neither.
 fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
     let what = match (
         filter.tags.is_empty(),
@@ -333,7 +338,7 @@ fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
     )))
 }
 
-/// A number of days or versions. The last name in `path` is its element.
+/// Parses a positive number of days or versions. `path` and `action` identify the element in error messages.
 pub(super) fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
     let number: i32 = number(path, text)?;
     let name = path.rsplit('/').next().unwrap_or(path);
@@ -347,7 +352,7 @@ pub(super) fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Er
     }
 }
 
-/// A date, which has to be a midnight.
+/// Parses a date into milliseconds since 1970. Refuses any time of day but midnight UTC.
 pub(super) fn midnight(text: &str) -> Result<u64, S3Error> {
     let text = text.trim();
     let whole = match text.len() {

@@ -16,12 +16,12 @@ fn read(rules: &str) -> Result<Lifecycle, S3Error> {
     })
 }
 
-/// A rule for all objects with this in it.
+/// Builds a rule for all objects that contains the XML `inner`.
 fn rule(inner: &str) -> String {
     format!("<Rule><Filter/>{STATUS}{inner}</Rule>")
 }
 
-/// A rule of one day with this filter.
+/// Builds a rule with this filter that expires objects after one day.
 fn filtered(filter: &str) -> String {
     format!("<Rule><Filter>{filter}</Filter>{STATUS}{ONE_DAY}</Rule>")
 }
@@ -88,13 +88,15 @@ fn a_document_without_ids_that_is_set_again_changes_nothing() {
         read
     };
     assert_eq!(again(&document), before);
+
     let ids = |document: &str| -> Vec<String> {
         let rules = again(document).rules.into_iter();
         rules.map(|rule| rule.id).collect()
     };
     let changed = [rule(ONE_DAY), rule(ONE_DAY)].concat();
     assert_eq!(ids(&changed), ["new-1", "other-2"]);
-    // An id comes once, and one that is given counts.
+
+    // Ids stay unique, and an id that the client gives wins over a generated one.
     let taken = rule(&format!("<ID>new-1</ID>{two_days}"));
     assert_eq!(ids(&[rule(ONE_DAY), taken].concat()), ["other-1", "new-1"]);
     let named = rule(&format!("<ID>a</ID>{ONE_DAY}"));
@@ -153,6 +155,7 @@ fn days_are_positive_and_dates_are_midnights() {
         argument,
         "'Days' for Expiration",
     );
+
     let older = |days: i32| {
         rule(&format!(
             "<NoncurrentVersionExpiration><NoncurrentDays>{days}</NoncurrentDays></NoncurrentVersionExpiration>"
@@ -168,6 +171,7 @@ fn days_are_positive_and_dates_are_midnights() {
         newer: None,
     };
     assert_eq!(read(&older(3)).unwrap().rules[0].older, Some(kept));
+
     let on = |date: &str| rule(&format!("<Expiration><Date>{date}</Date></Expiration>"));
     for good in [
         "2026-01-02",
@@ -189,6 +193,7 @@ fn a_filter_has_one_condition_or_joins_several() {
         "<ObjectSizeLessThan>5</ObjectSizeLessThan>",
     );
     let joined = |inner: &str| filtered(&format!("<And>{inner}</And>"));
+
     for odd in [
         filtered(&[tag, above].concat()),
         filtered(&[tag, tag].concat()),
@@ -201,6 +206,7 @@ fn a_filter_has_one_condition_or_joins_several() {
         refused(&odd, ErrorCode::MalformedXML, "");
     }
     assert!(read(&joined(&format!("<Prefix/>{tag}"))).is_ok());
+
     let request = ErrorCode::InvalidRequest;
     refused(&joined(&[tag, tag].concat()), request, "Duplicate Tag Keys");
     refused(

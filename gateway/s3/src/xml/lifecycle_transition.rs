@@ -10,7 +10,7 @@ use crate::lifecycle::{
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-/// Reads the element `action` from the texts of its children.
+/// Builds a transition from the texts of its child elements. `action` is `Transition` or `NoncurrentVersionTransition`.
 pub(super) fn read_transition(
     action: &str,
     texts: &BTreeMap<&str, String>,
@@ -28,6 +28,7 @@ pub(super) fn read_transition(
             )
         })
     };
+
     let time = match (action, ["Days", "Date", "NoncurrentDays", NEWER].map(text)) {
         ("Transition", [Some(text), None, None, None]) => TransitionTime::Days(days("Days", text)?),
         ("Transition", [None, Some(date), None, None]) => TransitionTime::From(midnight(date)?),
@@ -48,6 +49,7 @@ pub(super) fn read_transition(
             )));
         }
     };
+
     let class = required("StorageClass", text("StorageClass"))?;
     if !TRANSITION_CLASSES.contains(&class) {
         let expected = format!("one of {}", TRANSITION_CLASSES.join(", "));
@@ -59,7 +61,7 @@ pub(super) fn read_transition(
     })
 }
 
-/// Within a rule, colder classes come later, and expiration comes last.
+/// Checks the order of a rule's actions. Transitions to colder classes must be due later, and the expiration must be due last.
 pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
     for (at, transition) in rule.transitions.iter().enumerate() {
         let action = transition.action();
@@ -73,6 +75,7 @@ pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
                 "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
             ));
         }
+
         for other in rule.transitions[..at]
             .iter()
             .filter(|it| it.action() == action)
@@ -93,6 +96,7 @@ pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
                 &format!("{action} action for StorageClass '{}'", colder.class),
             )?;
         }
+
         match (transition.is_noncurrent(), rule.expiration, rule.older) {
             (false, Some(Expiration::Days(days)), _) => {
                 check_order(transition, TransitionTime::Days(days), "Expiration action")?
@@ -123,6 +127,7 @@ fn check_order(
             "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule",
         ));
     }
+
     let element = |time| match time {
         TransitionTime::Days(days) => ("Days", u64::from(days)),
         TransitionTime::From(time_ms) => ("Date", time_ms),
@@ -132,6 +137,7 @@ fn check_order(
     if value > element(first.time).1 {
         return Ok(());
     }
+
     let message = format!(
         "'{name}' in the {later_action} must be greater than '{name}' in the {} action for StorageClass '{}'",
         first.action(),

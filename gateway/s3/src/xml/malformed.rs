@@ -1,18 +1,20 @@
-//! `MalformedXML` with its cause. S3's sentence comes first, because people search for it; the element and the reason follow.
+//! Builds `MalformedXML` errors. Each message starts with S3's standard text, because people search for it, and then gives the
+//! element and the reason.
 
 use crate::error::{ErrorCode, S3Error};
 use std::fmt::Display;
 
-/// How much of a client's text a message repeats.
+/// The maximum number of characters of the client's text that an error message quotes.
 const SHOWN_CHARS_MAX: usize = 64;
 
-/// `reason` names the element, unless [`walk`](super::read::walk) is at it and adds its path.
+/// Returns a `MalformedXML` error. `reason` should name the faulty element, except inside a visitor of
+/// [`walk`](super::read::walk), which adds the element's path itself.
 pub fn malformed(reason: impl Display) -> S3Error {
     let code = ErrorCode::MalformedXML;
     S3Error::with_message(code, format!("{}: {reason}", code.message()))
 }
 
-/// For an element that the document's schema does not have at this place.
+/// Returns the error for an element that the schema does not allow at this place.
 pub(crate) fn unexpected() -> S3Error {
     malformed("this element is unknown here")
 }
@@ -54,7 +56,7 @@ pub(crate) fn number<T: std::str::FromStr>(element: &str, text: &str) -> Result<
     parsed.map_err(|_| wrong_value(element, text, "a whole number within its range"))
 }
 
-/// Reads a boolean. SDKs capitalise them differently.
+/// Parses a boolean, ignoring case, because SDKs capitalise booleans differently.
 pub(crate) fn boolean(element: &str, text: &str) -> Result<bool, S3Error> {
     let parsed = text.trim().to_ascii_lowercase().parse();
     parsed.map_err(|_| wrong_value(element, text, "true or false"))

@@ -33,18 +33,19 @@ pub mod write_versions;
 
 use crate::error::{ErrorCode, S3Error};
 
-/// A CompleteMultipartUpload document: 10,000 parts with every checksum, and room for pretty printing.
+/// The size limit for a CompleteMultipartUpload body. It has room for 10,000 parts with checksums and indentation.
 pub const COMPLETE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A Delete document: 1,000 keys of 1,024 bytes.
+/// The size limit for a DeleteObjects body. It has room for 1,000 keys of 1,024 bytes.
 pub const DELETE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Lifecycle or replication rules: 1,000 of them, each with the longest id and prefix.
+/// The size limit for lifecycle or replication rules. It has room for 1,000 rules, each with the longest id and prefix.
 pub const RULES_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// 100 notification rules, 100 CORS rules or 50 routing rules, each with the longest id and keys.
+/// The size limit for notification, CORS and website settings. It has room for the maximum number of rules (100, 100 and 50),
+/// each with the longest id and keys.
 pub const SETTING_BYTES_MAX: usize = 512 * 1024;
-/// Any other document.
+/// The size limit for request documents that have no limit of their own.
 pub const OTHER_BYTES_MAX: usize = 64 * 1024;
 
-/// `MaxMessageLengthExceeded`, with the limit. `what` is too big.
+/// Returns a `MaxMessageLengthExceeded` error which says that `what` may have at most `bytes_max` bytes.
 #[must_use]
 pub fn too_big(what: &str, bytes_max: usize) -> S3Error {
     let code = ErrorCode::MaxMessageLengthExceeded;
@@ -55,7 +56,8 @@ pub fn too_big(what: &str, bytes_max: usize) -> S3Error {
     S3Error::with_message(code, message).with_extra("MaxMessageLengthBytes", bytes_max.to_string())
 }
 
-/// Refuses a setting whose Get would return more than its Put accepts. Generated ids and escaped characters make a document grow.
+/// Refuses a setting if the document that a Get would return is too large to be Put again. Generated ids and escaped characters
+/// can make that document larger than the one that the client sent.
 fn check_written(written: &str, bytes_max: usize) -> Result<(), S3Error> {
     if written.len() > bytes_max {
         return Err(too_big("The document, as it would be returned,", bytes_max));

@@ -16,12 +16,12 @@ const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
 const FILTER_BYTES_MAX: usize = 1024;
 const UNSUPPORTED: &str = "The event is not supported for notifications";
-/// `mc event add --ignore-existing` sends a rule twice, and recognises the refusal by exactly these words.
+/// The error message for a duplicate rule. Do not reword it: `mc event add --ignore-existing` recognises the error by this text.
 const REPEATED: &str = "An object key name filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping \
     combinations of prefixes and suffixes for the same event types.";
 const FORMS: [RuleForm; 3] = [RuleForm::Topic, RuleForm::Queue, RuleForm::CloudFunction];
 
-/// The element of a rule, and the one inside it that holds the ARN.
+/// Returns two element names: that of the rule, and that of its child which holds the ARN.
 const fn elements(form: RuleForm) -> (&'static str, &'static str) {
     match form {
         RuleForm::Topic => ("TopicConfiguration", "Topic"),
@@ -30,7 +30,7 @@ const fn elements(form: RuleForm) -> (&'static str, &'static str) {
     }
 }
 
-/// Reads the body of a request that sets rules. There may be none.
+/// Parses the body of PutBucketNotificationConfiguration. A document without rules is valid.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidArgument` for rules that S3 refuses; `NotImplemented` for EventBridge.
@@ -124,6 +124,7 @@ impl Draft {
             let why = "The ARN could not be parsed: name a target as arn:aws:sqs:::NAME";
             return Err(S3Error::invalid_argument(why, elements(form).1, arn));
         }
+
         let mut rule = NotificationRule {
             id: self.id.unwrap_or_default(),
             form,
@@ -136,8 +137,9 @@ impl Draft {
             let why = format!("ID length should not exceed allowed limit of {ID_CHARS_MAX}");
             return Err(S3Error::invalid_argument(why, "Id", rule.id));
         }
+
         if rule.id.is_empty() {
-            // Derived from the rule, so that repeating the request changes nothing.
+            // Derive the id from the rule's content, so that repeating the request changes nothing.
             let digest = Sha256::digest(&ringfort_types::extensions::encode(&rule));
             rule.id = hex::encode(&digest[..16]);
         }
@@ -149,8 +151,10 @@ fn read_event(text: &str) -> Result<EventPattern, S3Error> {
     EventPattern::parse(text).ok_or_else(|| S3Error::invalid_argument(UNSUPPORTED, "Event", text))
 }
 
-/// `mc event add` asks for reads unless it is told otherwise, and its options name whole families. So its rules may name events that
-/// are never sent, if they name others too.
+/// Refuses a rule that asks for an event which Ringfort never sends.
+///
+/// Rules from `mc event add` are exempt if they also ask for an event that is sent. That command includes read events by default,
+/// and can only select whole families of events.
 fn check_events(rule: &NotificationRule) -> Result<(), S3Error> {
     let is_sent = |it: &EventPattern| it.is_ever_sent(Dialect::Minio);
     let is_of_mc = |it: &EventPattern| {
@@ -169,7 +173,8 @@ fn check_among(earlier: &[NotificationRule], rule: &NotificationRule) -> Result<
     if earlier.iter().any(|it| it.repeats(rule)) {
         return Err(S3Error::invalid_argument(REPEATED, "Id", &rule.id));
     }
-    // MinIO lets rules overlap, and sends one message.
+
+    // Two MinIO-style rules may overlap, because MinIO allows that and sends the event only once.
     let are_minios =
         |other: &NotificationRule| [other.dialect(), rule.dialect()] == [Dialect::Minio; 2];
     let overlapping = earlier
@@ -192,7 +197,7 @@ fn check_among(earlier: &[NotificationRule], rule: &NotificationRule) -> Result<
     Err(S3Error::invalid_argument(why, "Id", &rule.id))
 }
 
-/// Writes the rules as they were set, grouped by their form.
+/// Writes the rules as XML, grouped into topics, queues and functions.
 #[must_use]
 pub fn write_notifications(notifications: &Notifications) -> String {
     let mut document = Document::new(ROOT);
@@ -235,7 +240,7 @@ mod tests {
         read_notifications(format!("<{ROOT}>{inner}</{ROOT}>").as_bytes()).map_err(|it| it.code)
     }
 
-    /// `filters` is like `prefix=a/ suffix=.jpg`.
+    /// Builds a `QueueConfiguration`. `filters` has the form `prefix=a/ suffix=.jpg`.
     fn queue(target: &str, event: &str, filters: &str) -> String {
         let filter = |text: &str| {
             let (name, value) = text.split_once('=').unwrap();
@@ -301,6 +306,7 @@ mod tests {
         let good = queue("q", "ObjectCreated:*", "");
         let named =
             |target| queue(target, "ObjectCreated:*", "").replace("<Queue>", "<Id>a</Id><Queue>");
+
         for invalid in [
             queue("q", "ObjectCreated:Nothing", ""),
             queue("q", "ObjectAccessed:*", ""),
@@ -323,6 +329,7 @@ mod tests {
                 "{invalid:.200}"
             );
         }
+
         for malformed in [
             "<QueueConfiguration/>",
             "<Other/>",

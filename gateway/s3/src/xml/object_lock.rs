@@ -12,7 +12,8 @@ use crate::time::{iso8601, parse_iso8601};
 use ringfort_ring::register::lock::{Mode, Retention};
 use ringfort_types::locks::{BucketLock, DefaultRetention, RetentionPeriod};
 
-/// S3's own limits (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock-managing.html>).
+/// S3's limits on the default retention period
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock-managing.html>).
 const DAYS_MAX: u32 = 36_500;
 const YEARS_MAX: u32 = 100;
 
@@ -42,6 +43,7 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
         ElementEvent::Close(["Rule"], _) => set_once(&mut rule, ()),
         ElementEvent::Close(..) => Err(unexpected()),
     })?;
+
     let enabled = required("ObjectLockEnabled", enabled.as_deref())?;
     if enabled != "Enabled" {
         return Err(wrong_value("ObjectLockEnabled", enabled, "Enabled"));
@@ -52,6 +54,7 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
     if rule.is_none() {
         return Ok(BucketLock::default());
     }
+
     let mode = read_mode(mode)?;
     let period = match (days, years) {
         (Some(days), None) => RetentionPeriod::Days(read_count("Days", &days, DAYS_MAX)?),
@@ -82,7 +85,7 @@ pub fn write_configuration(lock: &BucketLock) -> String {
     document.finish()
 }
 
-/// Reads the body of PutObjectRetention; `None`: an empty one, which takes the retention away.
+/// Parses the body of PutObjectRetention. Returns `None` for an empty `Retention` element, which removes the retention.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
@@ -118,7 +121,7 @@ pub fn write_retention(retention: &Retention) -> String {
     document.finish()
 }
 
-/// Reads the body of PutObjectLegalHold: whether it is on.
+/// Parses the body of PutObjectLegalHold, and returns whether the hold is on.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
@@ -217,6 +220,7 @@ mod tests {
         assert_eq!(configuration(disabled), malformed);
         let empty_rule = "<ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule/>";
         assert_eq!(configuration(empty_rule), malformed);
+
         for inner in [
             "<Mode>GOVERNANCE</Mode>",
             "<Days>1</Days>",
@@ -226,6 +230,7 @@ mod tests {
         ] {
             assert_eq!(rule(inner), malformed, "{inner}");
         }
+
         for inner in [
             "<Days>0</Days>",
             "<Years>-1</Years>",
@@ -264,6 +269,7 @@ mod tests {
             let refused = read_retention(document.as_bytes()).unwrap_err();
             assert_eq!(refused.code, ErrorCode::MalformedXML, "{inner}");
         }
+
         for is_on in [true, false] {
             let written = write_legal_hold(is_on);
             assert_eq!(read_legal_hold(written.as_bytes()).unwrap(), is_on);

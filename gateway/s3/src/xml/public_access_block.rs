@@ -16,7 +16,7 @@ const NAMES: [&str; 4] = [
     "RestrictPublicBuckets",
 ];
 
-/// What a public access block blocks, in one line.
+/// Returns the names of the enabled settings, separated by commas, or `none`.
 #[must_use]
 pub fn blocked(block: &PublicAccessBlock) -> String {
     let all = NAMES.into_iter().zip(block.all());
@@ -29,7 +29,7 @@ pub fn blocked(block: &PublicAccessBlock) -> String {
     }
 }
 
-/// Reads the body of PutPublicAccessBlock. What it does not name is off.
+/// Parses the body of PutPublicAccessBlock. Settings that it leaves out are off.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.

@@ -1,8 +1,8 @@
 //! Walks an XML body event by event, with nothing kept but the path to the current element and its text.
 //!
-//! Promises: size and depth are capped; a DOCTYPE is refused, and with it every entity but XML's own five; a document that is not
-//! well-formed, not UTF-8 or has another root is `MalformedXML`, whole or not at all. Namespaces and attributes are ignored. No
-//! recursion on input.
+//! Size and depth are limited, and the parser does not recurse. A DOCTYPE is refused, so only XML's five predefined entities
+//! exist. A document fails with `MalformedXML` if any of it is not well-formed or not UTF-8, or if it has the wrong root.
+//! Namespaces and attributes are ignored.
 
 use super::malformed::{malformed, repeated};
 use crate::error::{ErrorCode, S3Error};
@@ -13,7 +13,7 @@ use quick_xml::events::{BytesStart, Event};
 pub const DEPTH_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 128;
 
-/// One end of an element, as the walk meets it. Paths leave out the root.
+/// The start or the end of an XML element, with the element's path below the root.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ElementEvent<'a> {
     /// The element begins.
@@ -22,8 +22,8 @@ pub enum ElementEvent<'a> {
     Close(&'a [&'a str], String),
 }
 
-/// Walks the document, handing every element below the root to `visit`, whose refusal ends the walk. A `MalformedXML` gets the
-/// path of the element at which the walk ended.
+/// Parses a document, and calls `visit` at the start and the end of every element below the root. Stops at the first error. If
+/// that is `MalformedXML`, the current element's path is added to the message.
 pub fn walk(
     body: &[u8],
     bytes_max: usize,
@@ -39,6 +39,7 @@ pub fn walk(
         .ok()
         .filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| malformed("the document must be UTF-8 without NUL"))?;
+
     let mut walk = DocumentReader {
         root,
         path: Vec::new(),
@@ -54,7 +55,7 @@ pub fn walk(
     })
 }
 
-/// Walks a body that the request must have, handing the path and the text of each element to `visit` when the element ends.
+/// Like [`walk`], but refuses an empty body, and calls `visit` only at the end of each element, with its path and text.
 pub(crate) fn walk_body(
     body: &[u8],
     bytes_max: usize,
@@ -88,6 +89,7 @@ fn read_events(
                 "the markup at byte {position} is broken"
             )));
         };
+
         match event {
             Event::Start(start) => walk.open(&start, visit)?,
             Event::Empty(start) => {
@@ -100,7 +102,8 @@ fn read_events(
             Event::CData(text) => walk.cdata(&text.xml10_content())?,
             Event::GeneralRef(reference) => {
                 let c = match reference.resolve_char_ref() {
-                    // XML 1.0 has no reference to a control character, but keys have them and SDKs send them this way.
+                    // Accept references to control characters other than NUL. XML 1.0 forbids them, but keys may contain such
+                    // characters, and SDKs send them this way.
                     Ok(Some('\0')) | Err(_) => None,
                     Ok(Some(c)) => Some(c),
                     Ok(None) => predefined_entity(&reference.xml10_content()),
@@ -140,7 +143,7 @@ struct DocumentReader<'r> {
     root: &'r str,
     /// Names of the open elements below the root.
     path: Vec<String>,
-    /// Of every open element, the root included: its text so far, and whether it has children.
+    /// One entry for each open element, including the root: its text so far, and whether it has children.
     open: Vec<(String, bool)>,
     /// The root has ended.
     is_done: bool,
@@ -169,6 +172,7 @@ impl DocumentReader<'_> {
                 "elements may be nested at most {DEPTH_MAX} deep"
             )));
         }
+
         match self.open.last_mut() {
             None if name == self.root => {
                 self.open.push(Default::default());
@@ -189,6 +193,7 @@ impl DocumentReader<'_> {
                 *has_children = true;
             }
         }
+
         self.open.push(Default::default());
         self.path.push(name.to_owned());
         let path: Vec<&str> = self.path.iter().map(String::as_str).collect();
@@ -209,6 +214,7 @@ impl DocumentReader<'_> {
             }
             text.clear();
         }
+
         if self.open.is_empty() {
             self.is_done = true;
             return if is_blank(&text) {
@@ -217,6 +223,7 @@ impl DocumentReader<'_> {
                 Err(stray_text())
             };
         }
+
         let path: Vec<&str> = self.path.iter().map(String::as_str).collect();
         visit(ElementEvent::Close(&path, text))?;
         self.path.pop();
@@ -232,7 +239,8 @@ impl DocumentReader<'_> {
         Ok(())
     }
 
-    /// Text that must not appear outside the root, even if it is blank.
+    /// Appends the text of a CDATA section or a reference. Unlike plain text, this is refused outside the root even if it is
+    /// blank.
     fn cdata(&mut self, piece: &str) -> Result<(), S3Error> {
         let (text, _) = self.open.last_mut().ok_or_else(stray_text)?;
         text.push_str(piece);
@@ -245,7 +253,7 @@ fn is_blank(text: &str) -> bool {
         .all(|b| matches!(b, b' ' | b'\t' | b'\r' | b'\n'))
 }
 
-/// Sets a value that a document may give only once; the last one does not win.
+/// Stores the value of an element that may appear only once. Fails if `slot` is already set.
 pub(crate) fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), S3Error> {
     if slot.replace(value).is_some() {
         Err(repeated())

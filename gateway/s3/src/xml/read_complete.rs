@@ -10,15 +10,15 @@ use crate::checksum::{ChecksumAlgorithm, ChecksumValue};
 use crate::error::{ErrorCode, S3Error};
 
 const ROOT: &str = "CompleteMultipartUpload";
-/// Parts of one upload.
+/// The maximum number of parts in an upload.
 pub const PARTS_MAX: usize = 10_000;
-/// An ETag of a part is 32 hexadecimal digits; a longer text names no part.
+/// The maximum length of a part's ETag in the request. Real ones have 32 hex digits, so longer text cannot match a part.
 const ETAG_BYTES_MAX: usize = 128;
 
 /// One part as the client lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompletePart {
-    /// 1 to 10,000; the list is strictly ascending.
+    /// The part number, from 1 to 10,000. The numbers in a request are strictly ascending.
     pub number: u16,
     /// The ETag without its quotes.
     pub etag: String,
@@ -46,7 +46,8 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
             set_once(&mut draft.number, part_number(text.trim())?)
         }
         ElementEvent::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
-        // Programs hand back what ListParts or UploadPartCopy said. The number and the ETag already name the part.
+        // Some clients copy these elements from ListParts or UploadPartCopy. Ignore them, because the number and the ETag
+        // identify the part.
         ElementEvent::Close(["Part", "LastModified" | "Size" | "ChecksumType"], _) => Ok(()),
         ElementEvent::Close(["Part", name], text) => {
             let algorithm = ChecksumAlgorithm::ALL
@@ -74,6 +75,7 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
         }
         ElementEvent::Close(..) => Err(unexpected()),
     })?;
+
     if parts.is_empty() {
         return Err(missing("Part"));
     }
@@ -173,6 +175,7 @@ mod tests {
                 "{body}"
             );
         }
+
         for number in ["0", "-1", "10001", "99999999999999999999"] {
             assert_eq!(
                 code(&part(number, "e")),
@@ -187,6 +190,7 @@ mod tests {
                 "{number}"
             );
         }
+
         assert_eq!(code("<Part><ETag>e</ETag></Part>"), ErrorCode::MalformedXML);
         assert_eq!(
             code("<Part><PartNumber>1</PartNumber></Part>"),

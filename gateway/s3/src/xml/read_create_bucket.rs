@@ -11,20 +11,21 @@ use ringfort_types::labels::Tags;
 
 const ROOT: &str = "CreateBucketConfiguration";
 
-/// What a client asks for in a new bucket. An empty body asks for nothing.
+/// The settings in the body of CreateBucket. An empty body gives the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewBucket {
     /// The requested region.
     pub location: Option<String>,
-    /// Its tags.
+    /// The bucket's tags.
     pub tags: Tags,
 }
 
-/// Reads the body. A bucket of another kind (directory buckets) is refused, not ignored.
+/// Parses the body of CreateBucket. Refuses the elements that ask for a directory bucket.
 pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
     if body.is_empty() {
         return Ok(NewBucket::default());
     }
+
     let mut location = None;
     let mut list = TagList::default();
     let mut tags = None;
@@ -35,23 +36,24 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
             set_once(&mut location, text.trim().to_owned())
         }
         ElementEvent::Close(["Tags"], _) => set_once(&mut tags, ()),
-        // minio-java wraps them as in PutBucketTagging.
+        // minio-java wraps the tags in a `TagSet`, as in PutBucketTagging.
         ElementEvent::Close(["Tags", "TagSet"], _) => Ok(()),
         ElementEvent::Close(["Tags", "TagSet", inside @ ..] | ["Tags", inside @ ..], text) => {
             list.close(inside, text)
         }
         ElementEvent::Close(..) => Err(unexpected()),
     })?;
+
     Ok(NewBucket {
         location: location.filter(|text| !text.is_empty()),
         tags: to_set(TaggedResource::Bucket, list.tags)?,
     })
 }
 
-/// Whether a bucket may be made with the location asked for, in a cluster of the given region.
+/// Checks that the location requested for a new bucket is the cluster's region.
 ///
-/// `us-east-1` has no name as a location, and `EU` is `eu-west-1`'s old one. A cluster can store data only in its own region,
-/// which is therefore the default.
+/// A cluster stores data only in its own region, so a request without a location is accepted. Clients send none for `us-east-1`.
+/// `EU` is the old name of `eu-west-1`.
 pub fn check_location(location: Option<&str>, region: &str) -> Result<(), S3Error> {
     match location {
         None => Ok(()),

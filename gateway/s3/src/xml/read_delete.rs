@@ -11,30 +11,30 @@ use crate::names::{self, VersionId};
 use crate::time;
 use ringfort_types::id::ObjectKey;
 
-/// Keys in one request.
+/// The maximum number of keys in one request.
 pub const KEYS_MAX: usize = 1_000;
 
-/// A whole request.
+/// The parsed body of DeleteObjects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRequest {
     /// Only failures are reported.
     pub is_quiet: bool,
-    /// 1 to 1,000, in the order sent.
+    /// The 1 to 1,000 objects to delete, in the order sent.
     pub objects: Vec<DeleteEntry>,
 }
 
 /// One object to delete, and the conditions on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteEntry {
-    /// The key as sent, to be echoed; not empty.
+    /// The key exactly as it was sent, so that the response can repeat it. It is never empty.
     pub key: String,
     /// The version id as sent; an empty one counts as absent.
     pub version_id: Option<String>,
-    /// Delete only if the ETag is this one (or `*`); as sent, with or without quotes.
+    /// Delete only if the object matches this ETag. The text is as it was sent: with or without quotes, or `*`.
     pub etag: Option<String>,
-    /// Delete only if it was last modified at this second.
+    /// Delete only if the object was last modified at this second.
     pub last_modified_ms: Option<u64>,
-    /// Delete only if it has this size.
+    /// Delete only if the object has this size.
     pub size_bytes: Option<u64>,
 }
 
@@ -44,13 +44,13 @@ impl DeleteEntry {
         names::object_key(self.key.clone())
     }
 
-    /// The version. A malformed id, which would be refused in a query, counts as a nonexistent version here.
+    /// Parses the entry's version id. A malformed id gives `NoSuchVersion` here, whereas in a query it gives `InvalidArgument`.
     pub fn version(&self) -> Result<Option<VersionId>, S3Error> {
         let version = self.version_id.as_deref().map(VersionId::parse);
         version.transpose().map_err(|_| self.no_such_version())
     }
 
-    /// Also the error for an id that was never issued.
+    /// Returns the `NoSuchVersion` error for this entry. It is also used for ids that Ringfort cannot have issued.
     #[must_use]
     pub fn no_such_version(&self) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)
@@ -70,6 +70,7 @@ struct EntryBuilder {
 /// Reads the body.
 pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
     require_body(body)?;
+
     let mut quiet = None;
     let mut objects: Vec<DeleteEntry> = Vec::new();
     let mut draft = EntryBuilder::default();
@@ -106,6 +107,7 @@ pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
         }
         ElementEvent::Close(..) => Err(unexpected()),
     })?;
+
     if objects.is_empty() {
         return Err(missing("Object"));
     }

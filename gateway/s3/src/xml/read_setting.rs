@@ -31,5 +31,5 @@ fn elements(document: &[u8], root: &str) -> Result<Vec<(String, String)>, S3Erro
     Ok(seen)
 }
 
-/// More than any of the settings that are compared here.
+/// The maximum number of elements in a document. The settings that are compared here have far fewer.
 const ELEMENTS_MAX: usize = 1_000;

@@ -9,19 +9,20 @@ use crate::versioning::Versioning;
 
 const ROOT: &str = "VersioningConfiguration";
 
-/// What the document asks for.
+/// The parsed body of PutBucketVersioning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersioningRequest {
     /// The new state.
     pub versioning: Versioning,
-    /// Whether it sets `MfaDelete` to `Disabled`.
+    /// Whether the request sets `MfaDelete` to `Disabled`.
     pub disables_mfa_delete: bool,
 }
 
-/// Reads the body for a bucket in the state `current`. Only one that never had versions needs no status, as in its Get.
+/// Parses the body of PutBucketVersioning for a bucket in the state `current`. `Status` may be left out only if the bucket is
+/// unversioned, because GetBucketVersioning returns no status for such a bucket.
 ///
 /// # Errors
-/// `NotImplemented` for removals that need a second factor: nothing here could ask for it.
+/// `NotImplemented` if the request enables MFA delete, because Ringfort cannot check a second factor.
 pub fn read_versioning(body: &[u8], current: Versioning) -> Result<VersioningRequest, S3Error> {
     let (mut status, mut mfa_delete) = (None, None);
     walk_body(body, OTHER_BYTES_MAX, ROOT, |path, text| match path {
@@ -29,6 +30,7 @@ pub fn read_versioning(body: &[u8], current: Versioning) -> Result<VersioningReq
         ["MfaDelete"] => set_once(&mut mfa_delete, text),
         _ => Err(unexpected()),
     })?;
+
     if mfa_delete.is_some() && is_enabled("MfaDelete", mfa_delete.as_deref())? {
         return Err(not_implemented("MfaDelete"));
     }
@@ -44,6 +46,7 @@ pub fn read_versioning(body: &[u8], current: Versioning) -> Result<VersioningReq
             ));
         }
     };
+
     Ok(VersioningRequest {
         versioning,
         disables_mfa_delete: mfa_delete.is_some(),
@@ -68,6 +71,7 @@ mod tests {
             read("<MfaDelete>Disabled</MfaDelete><Status>Suspended</Status>"),
             Ok(Versioning::Suspended)
         );
+
         for (inner, code) in [
             ("", ErrorCode::IllegalVersioningConfigurationException),
             ("<Status>enabled</Status>", ErrorCode::MalformedXML),

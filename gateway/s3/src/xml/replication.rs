@@ -27,7 +27,7 @@ const ID_CHARS_MAX: usize = 255;
 const ROLE_BYTES_MAX: usize = 2_048;
 
 const MARKERS: &str = "DeleteMarkerReplication";
-/// MinIO's element.
+/// The element that enables replication of permanent deletions. It is MinIO's addition to S3.
 const VERSION_DELETES: &str = "DeleteReplication";
 const EXISTING: &str = "ExistingObjectReplication";
 const CRITERIA: &str = "SourceSelectionCriteria";
@@ -40,7 +40,7 @@ const KMS_KEY: &str = "ReplicaKmsKeyID";
 const MULTI_REGION_KEY: &str = "UseSourceMultiRegionKey";
 const THRESHOLD: &str = "EventThreshold";
 
-/// Reads the body of PutBucketReplication. The rules are not dated yet.
+/// Parses the body of PutBucketReplication. Each rule's `since_ms` is 0 until [`Replication::date_rules`] sets it.
 ///
 /// # Errors
 /// S3's error for a malformed document or invalid rules; `NotImplemented` for options that Ringfort lacks.
@@ -55,6 +55,7 @@ pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
         ["Rule", path @ ..] => draft.take(path, text),
         _ => Err(unexpected()),
     })?;
+
     let role = role.ok_or_else(|| missing("Role"))?;
     if role.len() > ROLE_BYTES_MAX {
         return Err(wrong_value(
@@ -64,6 +65,7 @@ pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
         ));
     }
     check_count("Rule", drafts.len(), RULES_MAX)?;
+
     let rules = drafts.into_iter().zip(1..);
     let rules = rules.map(|(draft, number)| draft.finish(&role, number));
     let rules = rules.collect::<Result<_, _>>()?;
@@ -76,7 +78,7 @@ pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
 /// Checks that the rules agree with each other.
 ///
 /// # Errors
-/// S3's error.
+/// S3's error for duplicate ids or priorities, overlapping prefixes, mixed API versions, or too many destinations.
 pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
     let (mut ids, mut priorities, mut prefixes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for rule in &replication.rules {
@@ -94,6 +96,7 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
             None => prefixes.push(rule.prefix()),
         }
     }
+
     if !priorities.is_empty() && !prefixes.is_empty() {
         return Err(wrong_schema("Prefix cannot be used"));
     }
@@ -103,6 +106,7 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
             "Found overlapping prefixes '{one}' and '{other}'"
         )));
     }
+
     if replication.destinations().len() > DESTINATIONS_MAX {
         return Err(S3Error::invalid_request(format!(
             "A bucket can be replicated to at most {DESTINATIONS_MAX} destinations."
@@ -111,11 +115,11 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
     Ok(())
 }
 
-/// What the document says of a rule.
+/// Collects the elements of one replication rule while the document is parsed.
 #[derive(Default)]
 struct Draft {
     filter: RuleBuilder,
-    /// Text by its path below the rule.
+    /// The text of each element, keyed by its path inside the rule, such as `Destination/Bucket`.
     texts: BTreeMap<String, String>,
 }
 
@@ -149,6 +153,7 @@ impl Draft {
             | ["Destination", ENCRYPTION, KMS_KEY] => {}
             _ => return Err(unexpected()),
         }
+
         match self.texts.insert(path.join("/"), text) {
             None => Ok(()),
             Some(_) => Err(repeated()),
@@ -159,7 +164,7 @@ impl Draft {
         self.texts.get(&path.join("/")).map(|text| text.trim())
     }
 
-    /// The `Status` of an element, if the element is there.
+    /// Returns whether the `Status` of the element at `path` is `Enabled`, or `None` if the element is absent.
     fn switch(&self, path: &[&str]) -> Result<Option<bool>, S3Error> {
         let status = [path, &["Status"]].concat();
         if self.text(&status).or(self.text(path)).is_none() {
@@ -168,7 +173,7 @@ impl Draft {
         is_enabled(&format!("Rule/{}", status.join("/")), self.text(&status)).map(Some)
     }
 
-    /// Whether an option that Ringfort lacks is there. It must be `Disabled`.
+    /// Returns whether the rule sets an unsupported option to `Disabled`. Fails if the rule enables it.
     fn has_disabled(&self, path: &[&str]) -> Result<bool, S3Error> {
         match self.switch(path)? {
             Some(true) => Err(not_implemented(path.join("/"))),
@@ -198,6 +203,7 @@ impl Draft {
                 "the Filter of a replication rule cannot name a size",
             ));
         }
+
         let disabled = self.disabled_options()?;
         let id = self.text(&["ID"]).filter(|id| !id.is_empty());
         let priority = self
@@ -246,6 +252,7 @@ fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
         let message = "ID length should not exceed allowed limit of 255";
         return Err(S3Error::invalid_argument(message, "ID", &rule.id));
     }
+
     let has_filter = rule.filter.place != FilterPlace::Rule;
     for (name, is_set) in [
         (MARKERS, rule.delete_markers.is_some()),
@@ -257,12 +264,14 @@ fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
             _ => {}
         }
     }
+
     let deletes = rule.replicates_markers() || rule.version_deletes == Some(true);
     if deletes && !rule.filter.tags.is_empty() {
         return Err(S3Error::invalid_request(
             "Delete marker replication is not supported if any Tag filter is specified. Please refer to S3 Developer Guide for more information.",
         ));
     }
+
     if rule.kms_objects == Some(true) && rule.kms_key.is_none() {
         return Err(S3Error::invalid_request(
             "ReplicaKmsKeyID must be specified if SseKmsEncryptedObjects tag is present.",
@@ -296,6 +305,7 @@ pub fn write_replication(replication: &Replication) -> String {
         document.optional_value("Priority", rule.priority);
         write_filter(&mut document, &rule.filter);
         document.word("Status", status(rule.is_enabled));
+
         if rule.kms_objects.or(rule.replica_modifications).is_some() {
             document.open(CRITERIA);
             write_switch(&mut document, KMS_OBJECTS, rule.kms_objects);
@@ -303,6 +313,7 @@ pub fn write_replication(replication: &Replication) -> String {
             document.close(CRITERIA);
         }
         write_switch(&mut document, EXISTING, rule.existing_objects);
+
         document.open("Destination");
         document.text("Bucket", &rule.arn);
         document.optional("StorageClass", rule.storage_class.as_deref());
@@ -320,6 +331,7 @@ pub fn write_replication(replication: &Replication) -> String {
         write_disabled(&mut document, TIME, "Time", disabled.time);
         write_disabled(&mut document, METRICS, THRESHOLD, disabled.metrics);
         document.close("Destination");
+
         write_switch(&mut document, MARKERS, rule.delete_markers);
         write_switch(&mut document, VERSION_DELETES, rule.version_deletes);
         document.close("Rule");
@@ -404,6 +416,7 @@ mod tests {
         let with_option = |option: &str| {
             document(&[V1]).replace("</Destination>", &format!("{option}</Destination>"))
         };
+
         for (document, code) in [
             (document(&[]), MalformedXML),
             (document(&[""]), MalformedXML),
@@ -430,6 +443,7 @@ mod tests {
             let error = read_replication(document.as_bytes()).unwrap_err();
             assert_eq!(error.code, code, "{document}");
         }
+
         let off = with_option("<Metrics><Status>Disabled</Status></Metrics>");
         assert!(read_replication(off.as_bytes()).is_ok());
     }

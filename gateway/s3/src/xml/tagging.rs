@@ -49,7 +49,7 @@ fn read_tags(
     to_set(tagged, list.tags)
 }
 
-/// A list of tags as it is read.
+/// Collects tags while a document is parsed.
 #[derive(Default)]
 pub(super) struct TagList {
     pub(super) tags: Tags,
@@ -74,7 +74,7 @@ impl TagList {
     }
 }
 
-/// Writes the answer of a request that reads them.
+/// Writes the response of GetObjectTagging or GetBucketTagging.
 #[must_use]
 pub fn write_tagging(tags: &Tags) -> String {
     write_tags(ROOT, "TagSet", tags)

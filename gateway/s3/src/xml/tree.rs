@@ -1,4 +1,5 @@
-//! A document of another store, as a tree. Unlike serde, it keeps the spaces around a key, and the order of unlike elements.
+//! Parses XML from other S3 stores into a tree. Unlike a serde parser, it keeps the spaces around object keys, and the order of
+//! elements with different names.
 //!
 //! The reader is lenient, because stores have quirks. What clients send goes through [`walk`](super::read::walk) instead.
 
@@ -14,7 +15,7 @@ const ELEMENTS_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct Element {
     pub name: String,
-    /// Blank text around child elements is dropped.
+    /// The element's text. White space around child elements is dropped.
     pub text: String,
     pub children: Vec<Self>,
 }
@@ -29,11 +30,12 @@ impl Element {
         }
     }
 
-    /// The root of a document. `None` unless it is complete XML, of bounded depth and size.
+    /// Parses a document, and returns its root. Returns `None` if it is malformed, truncated, too deep or too large.
     #[must_use]
     pub fn parse(document: &[u8]) -> Option<Self> {
         let mut reader = Reader::from_str(str::from_utf8(document).ok()?);
         reader.config_mut().expand_empty_elements = true;
+
         let mut parents = Vec::new();
         let mut current = Self::default();
         let mut count = 0;

@@ -20,7 +20,7 @@ struct RuleBuilder {
     is_complete: bool,
 }
 
-/// Reads the body of a request that makes a website of a bucket.
+/// Parses the body of PutBucketWebsite.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` and `InvalidArgument` for invalid settings.
@@ -46,6 +46,7 @@ fn read_elements(body: &[u8]) -> Result<Website, S3Error> {
         ["IndexDocument" | "ErrorDocument" | "RedirectAllRequestsTo" | "RoutingRules"] => Ok(()),
         _ => Err(unexpected()),
     })?;
+
     let is_here = index.is_some() || error.is_some() || !rules.is_empty();
     match (host, index) {
         (Some(_), _) if is_here => Err(S3Error::invalid_argument(
@@ -150,12 +151,13 @@ impl RuleBuilder {
     }
 }
 
-/// A host, optionally with a port and a path: it goes into response headers.
+/// Validates the host of a redirect, which may include a port and a path. The check is strict because the value ends up in a
+/// response header.
 fn host_name(text: &str) -> Result<String, S3Error> {
     let text = text.trim();
     let is_of_a_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
     let (host, path) = text.split_once('/').unwrap_or((text, ""));
-    // A second slash means that the "host" is a scheme.
+    // A second slash means that the text starts with a scheme, as in `https://host`.
     let is_path = !path.starts_with('/') && !path.contains(char::is_control);
     if host.is_empty() || !host.bytes().all(is_of_a_host) || !is_path {
         return Err(S3Error::invalid_request(
@@ -270,6 +272,7 @@ mod tests {
     fn what_is_no_website_is_refused() {
         let elsewhere =
             "<RedirectAllRequestsTo><HostName>b.test</HostName></RedirectAllRequestsTo>";
+
         for (inner, owed) in [
             ("", ErrorCode::InvalidArgument),
             ("<Colour/>", ErrorCode::MalformedXML),
@@ -284,6 +287,7 @@ mod tests {
         ] {
             assert_eq!(read(inner), Err(owed), "{inner}");
         }
+
         for (inner, owed) in [
             ("", ErrorCode::MalformedXML),
             ("<Redirect/>", ErrorCode::MalformedXML),
@@ -311,6 +315,7 @@ mod tests {
         ] {
             assert_eq!(rule(inner), Err(owed), "{inner}");
         }
+
         let one =
             "<RoutingRule><Redirect><ReplaceKeyWith>a</ReplaceKeyWith></Redirect></RoutingRule>";
         let many = |count| {

@@ -21,7 +21,8 @@ pub struct Owner {
 
 /// A document being written.
 ///
-/// What a listing calls for each entry is inlined: names of a known length are copied without a call.
+/// The methods that listings call for each entry are inlined. The lengths of element names are then constants, so copying the
+/// names needs no function call.
 pub(crate) struct Document {
     xml: String,
     root: &'static str,
@@ -64,19 +65,19 @@ impl Document {
         self.xml.push('>');
     }
 
-    /// Our own markup, written verbatim.
+    /// Writes constant markup without escaping it.
     pub(crate) fn literal(&mut self, xml: &'static str) {
         self.xml.push_str(xml);
     }
 
-    /// An element holding text.
+    /// Writes an element with escaped text.
     pub(super) fn text(&mut self, name: &str, text: &str) {
         self.open(name);
         escape::push_text(&mut self.xml, text);
         self.close(name);
     }
 
-    /// An element holding a word of our own, which needs no escaping.
+    /// Writes an element whose text is a constant that needs no escaping.
     #[inline(always)]
     pub(super) fn word(&mut self, name: &str, word: &'static str) {
         self.open(name);
@@ -84,17 +85,17 @@ impl Document {
         self.close(name);
     }
 
-    /// The document's root holding text and nothing else.
+    /// Writes text directly into a root element that has no children.
     pub(super) fn root_text(&mut self, text: &str) {
         escape::push_text(&mut self.xml, text);
     }
 
-    /// An element holding a number or a boolean.
+    /// Writes an element that holds a number or a boolean.
     pub(super) fn value(&mut self, name: &str, value: impl Display) {
         self.text(name, &value.to_string());
     }
 
-    /// The size of an object.
+    /// Writes the `Size` element.
     pub(super) fn size(&mut self, bytes: u64) {
         self.open("Size");
         // Writing to a string cannot fail.
@@ -102,21 +103,21 @@ impl Document {
         self.close("Size");
     }
 
-    /// An element that is omitted if there is no value.
+    /// Writes a text element, unless `text` is `None`.
     pub(super) fn optional(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
             self.text(name, text);
         }
     }
 
-    /// A number that is omitted if there is none.
+    /// Writes an element that holds a number, unless `value` is `None`.
     pub(super) fn optional_value(&mut self, name: &str, value: Option<impl Display>) {
         if let Some(value) = value {
             self.value(name, value);
         }
     }
 
-    /// A storage class; `None`: `STANDARD`.
+    /// Writes the `StorageClass` element. `None` means `STANDARD`.
     pub(super) fn storage_class(&mut self, class: Option<&str>) {
         match class {
             Some(class) => self.text("StorageClass", class),
@@ -126,7 +127,7 @@ impl Document {
 
     #[inline(always)]
     pub(super) fn time(&mut self, name: &str, time_ms: u64) {
-        // S3's documents give whole seconds, the same instant that the Last-Modified header gives.
+        // Round down to whole seconds, as S3 does, so that the time equals the `Last-Modified` header.
         self.exact_time(name, time_ms - time_ms % 1_000);
     }
 
@@ -137,7 +138,7 @@ impl Document {
         self.close(name);
     }
 
-    /// An ETag, given without its quotes and written with them.
+    /// Writes the `ETag` element, adding quotes around `etag`.
     pub(super) fn etag(&mut self, etag: &str) {
         self.open("ETag");
         self.xml.push_str("&quot;");
@@ -153,7 +154,7 @@ impl Document {
         self.close(name);
     }
 
-    /// A name that `encoding-type=url` covers.
+    /// Writes a key, prefix or delimiter. It is percent-encoded if the client asked for `encoding-type=url`.
     #[inline(always)]
     pub(super) fn name(&mut self, element: &str, name: &str, encodes_url: bool) {
         if encodes_url {
@@ -165,7 +166,8 @@ impl Document {
         }
     }
 
-    /// A name that the client learns from the document.
+    /// Writes a name that the client needs exactly, such as a key. Characters that XML forbids become references instead of being
+    /// replaced.
     #[inline(always)]
     pub(super) fn exact(&mut self, element: &str, name: &str) {
         self.open(element);
@@ -173,7 +175,7 @@ impl Document {
         self.close(element);
     }
 
-    /// Checksums as `ChecksumCRC32` and the like, then their type.
+    /// Writes an element such as `ChecksumCRC32` for each checksum, followed by `ChecksumType`.
     pub(super) fn checksums(&mut self, checksums: &Checksums) {
         for (name, value) in &checksums.values {
             self.text(name, value);
@@ -182,7 +184,7 @@ impl Document {
     }
 }
 
-/// Checksums as an answer shows them.
+/// Checksums in the form needed for an XML response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checksums {
     /// Element name (`ChecksumCRC32`, …) and base64 text.
@@ -220,7 +222,7 @@ pub(crate) mod tests {
     use quick_xml::Reader;
     use quick_xml::events::Event;
 
-    /// Every leaf of a well-formed document as `path=text`, the root left out.
+    /// Returns each leaf element of a document as `path=text`. The paths leave out the root.
     pub(crate) fn leaves(xml: &str) -> Vec<String> {
         let root = xml.strip_prefix(DECLARATION).unwrap()[1..]
             .split([' ', '>'])

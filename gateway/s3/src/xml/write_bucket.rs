@@ -6,11 +6,11 @@ use crate::names::BucketName;
 /// One bucket of ListBuckets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedBucket {
-    /// Its name.
+    /// The bucket's name.
     pub name: BucketName,
-    /// When it was made.
+    /// When the bucket was created.
     pub created_ms: u64,
-    /// Its region; written only where paging was asked for, as S3 does.
+    /// The bucket's region. As on S3, it is included only if the request uses paging.
     pub region: Option<String>,
 }
 
@@ -19,15 +19,15 @@ pub struct ListedBucket {
 pub struct ListBuckets {
     /// The owner of the buckets.
     pub owner: Owner,
-    /// One page, in the order of names.
+    /// The buckets of this page, sorted by name.
     pub buckets: Vec<ListedBucket>,
-    /// Echo of the prefix asked for.
+    /// The request's `prefix`, which the response repeats.
     pub prefix: Option<String>,
     /// Where the next page starts; `None` on the last.
     pub continuation_token: Option<String>,
 }
 
-/// `ListAllMyBucketsResult`.
+/// Writes the response of ListBuckets.
 #[must_use]
 pub fn list_buckets(answer: &ListBuckets) -> String {
     let mut document = Document::new("ListAllMyBucketsResult");
@@ -47,8 +47,8 @@ pub fn list_buckets(answer: &ListBuckets) -> String {
     document.finish()
 }
 
-/// `LocationConstraint`: the region; empty for `us-east-1`
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>).
+/// Writes the response of GetBucketLocation (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>). The
+/// region `us-east-1` is written as an empty element.
 #[must_use]
 pub fn location(region: &str) -> String {
     let mut document = Document::new("LocationConstraint");
@@ -58,8 +58,8 @@ pub fn location(region: &str) -> String {
     document.finish()
 }
 
-/// `VersioningConfiguration`; empty for a bucket on which versioning was never switched on
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketVersioning.html>).
+/// Writes the response of GetBucketVersioning (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketVersioning.html>).
+/// `status` is `None` for an unversioned bucket.
 #[must_use]
 pub fn versioning(status: Option<&str>, is_mfa_delete_disabled: bool) -> String {
     let mut document = Document::new("VersioningConfiguration");
@@ -68,7 +68,8 @@ pub fn versioning(status: Option<&str>, is_mfa_delete_disabled: bool) -> String 
     document.finish()
 }
 
-/// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketPolicyStatus.html>
+/// Writes the response of GetBucketPolicyStatus
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketPolicyStatus.html>).
 #[must_use]
 pub fn policy_status(is_public: bool) -> String {
     let mut document = Document::new("PolicyStatus");

@@ -1,8 +1,8 @@
 //! The answers of ListObjects and ListObjectsV2
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 //!
-//! A key may hold characters that XML 1.0 cannot represent. Without `encoding-type=url` they are written as S3 writes them
-//! ([`super::escape::push_name`]); with it (every AWS SDK's listing asks for it) every parser reads them.
+//! A key may hold characters that XML 1.0 cannot represent. With `encoding-type=url` they are percent-encoded, so every parser
+//! can read them. Otherwise they become character references, as on S3: see [`super::escape::push_name`].
 
 use super::write::{Document, Owner, push_url_encoded};
 use crate::restore::RestoreStatus;
@@ -10,27 +10,27 @@ use crate::restore::RestoreStatus;
 /// One object of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
-    /// Its key.
+    /// The object's key.
     pub key: String,
-    /// When it was written.
+    /// When the object was written.
     pub last_modified_ms: u64,
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
-    /// Its size.
+    /// The object's size.
     pub size_bytes: u64,
-    /// `CRC32`, `CRC32C`, `CRC64NVME`, `SHA1`, `SHA256`: those it was stored with.
+    /// The algorithms of the object's stored checksums, such as `CRC32`.
     pub checksum_algorithms: Vec<&'static str>,
     /// `FULL_OBJECT` or `COMPOSITE`.
     pub checksum_type: Option<&'static str>,
-    /// `None`: `STANDARD`.
+    /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
-    /// Its restored copy, on request.
+    /// The state of the copy that RestoreObject made, if the listing asks for it.
     pub restore: Option<RestoreStatus>,
-    /// Its headers by their lower-case names, for MinIO's `metadata=true`.
+    /// The object's headers, with lower-case names, if the listing has MinIO's `metadata=true`.
     pub metadata: Option<Vec<(String, String)>>,
-    /// Its tags, likewise.
+    /// The object's tags, if the listing has MinIO's `metadata=true`.
     pub tags: Vec<(String, String)>,
-    /// Its owner: always in V1, on request in V2.
+    /// The object's owner. ListObjects always includes it, and ListObjectsV2 only on request.
     pub owner: Option<Owner>,
 }
 
@@ -38,14 +38,14 @@ pub struct ListedObject {
 pub(super) const USUAL_DETAILS_BYTES: usize = 320;
 
 impl ListedObject {
-    /// Bytes that are enough for its entry, unless much of its key has to be escaped.
+    /// Estimates the size of this object's XML entry. The estimate is large enough unless much of the key must be escaped.
     pub(super) fn usual_bytes(&self) -> usize {
         const OWNER_MARKUP_BYTES: usize = 51;
         let of_owner = |it: &Owner| OWNER_MARKUP_BYTES + it.id.len() + it.display_name.len();
         USUAL_DETAILS_BYTES + self.key.len() + self.owner.as_ref().map_or(0, of_owner)
     }
 
-    /// Writes what follows the key, and the version if there is one.
+    /// Writes the elements of a listing's entry that come after the key and the version id.
     pub(super) fn write_details(&self, document: &mut Document) {
         document.exact_time("LastModified", self.last_modified_ms);
         document.etag(&self.etag);
@@ -60,6 +60,7 @@ impl ListedObject {
             document.owner("Owner", owner);
         }
         document.storage_class(self.storage_class.as_deref());
+
         if let Some(restore) = self.restore {
             document.open("RestoreStatus");
             document.value("IsRestoreInProgress", restore == RestoreStatus::Ongoing);
@@ -68,6 +69,7 @@ impl ListedObject {
             }
             document.close("RestoreStatus");
         }
+
         if let Some(metadata) = &self.metadata {
             write_metadata(document, metadata);
         }
@@ -77,7 +79,8 @@ impl ListedObject {
     }
 }
 
-/// MinIO makes an element of each header, and capitalizes the names of S3's own. A name that XML does not allow is left out.
+/// Writes `UserMetadata` as MinIO does: one element for each header, with `x-amz-*` names capitalised. Skips headers whose names
+/// are not valid in XML.
 fn write_metadata(document: &mut Document, headers: &[(String, String)]) {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let capitalized = |word: &str| {
@@ -109,28 +112,28 @@ fn as_query(tags: &[(String, String)]) -> String {
     query
 }
 
-/// What both versions of the listing have in common.
+/// The fields that the responses of ListObjects and ListObjectsV2 share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListPage {
     /// The bucket.
     pub bucket: String,
-    /// Echo; empty where none was asked for.
+    /// The request's `prefix`, or an empty string if it had none.
     pub prefix: String,
-    /// Echo.
+    /// The request's `delimiter`, which the response repeats.
     pub delimiter: Option<String>,
-    /// As capped.
+    /// The page size that was applied: `max-keys`, capped at the limit.
     pub max_keys: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
     /// Whether more pages follow.
     pub is_truncated: bool,
-    /// In byte order.
+    /// The objects, sorted by the bytes of their keys.
     pub objects: Vec<ListedObject>,
-    /// In byte order.
+    /// The common prefixes, in byte order.
     pub common_prefixes: Vec<String>,
 }
 
-/// `ListBucketResult` of version 1. `next_marker` is written where a delimiter was given and the page is not the last.
+/// Writes the response of ListObjects. Pass `next_marker` if the request had a delimiter and more pages follow.
 #[must_use]
 pub fn list_objects(page: &ListPage, marker: &str, next_marker: Option<&str>) -> String {
     let mut document = Document::new("ListBucketResult");
@@ -143,18 +146,18 @@ pub fn list_objects(page: &ListPage, marker: &str, next_marker: Option<&str>) ->
     rest_of_page(document, page)
 }
 
-/// What version 2 adds.
+/// The response fields that only ListObjectsV2 has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListV2 {
-    /// Echo of the token this page was requested with.
+    /// The request's `continuation-token`, which the response repeats.
     pub continuation_token: Option<String>,
-    /// The next page's; `None` on the last.
+    /// The token for the next page, or `None` on the last page.
     pub next_continuation_token: Option<String>,
-    /// Echo.
+    /// The request's `start-after`, which the response repeats.
     pub start_after: Option<String>,
 }
 
-/// `ListBucketResult` of version 2.
+/// Writes the response of ListObjectsV2.
 #[must_use]
 pub fn list_objects_v2(page: &ListPage, v2: &ListV2) -> String {
     let mut document = Document::new("ListBucketResult");
@@ -236,6 +239,7 @@ mod tests {
             next_continuation_token: Some("t2".into()),
             start_after: Some("a b".into()),
         };
+
         assert_eq!(
             leaves(&list_objects_v2(&page(true), &v2)),
             [

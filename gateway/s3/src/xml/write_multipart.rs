@@ -2,7 +2,7 @@
 
 use super::write::{Checksums, Document, Owner};
 
-/// `InitiateMultipartUploadResult`.
+/// Writes the response of CreateMultipartUpload.
 #[must_use]
 pub fn create_multipart_upload(bucket: &str, key: &str, upload_id: &str) -> String {
     let mut document = Document::new("InitiateMultipartUploadResult");
@@ -12,7 +12,7 @@ pub fn create_multipart_upload(bucket: &str, key: &str, upload_id: &str) -> Stri
     document.finish()
 }
 
-/// `CompleteMultipartUploadResult`; the ETag without quotes, `location` the object's URL.
+/// Writes the response of CompleteMultipartUpload. `location` is the object's URL, and `etag` must have no quotes.
 #[must_use]
 pub fn complete_multipart_upload(
     location: &str,
@@ -33,15 +33,15 @@ pub fn complete_multipart_upload(
 /// One part of ListParts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedPart {
-    /// 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u16,
-    /// When it was written.
+    /// When the part was written.
     pub last_modified_ms: u64,
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
-    /// Its size.
+    /// The part's size.
     pub size_bytes: u64,
-    /// Its checksums; the type is not written here.
+    /// The part's checksums. Their `kind` is ignored, because parts have no checksum type.
     pub checksums: Checksums,
 }
 
@@ -58,40 +58,41 @@ pub struct ListParts {
     pub initiator: Owner,
     /// Who will own the object.
     pub owner: Owner,
-    /// Echo.
+    /// The request's `part-number-marker`, which the response repeats.
     pub part_number_marker: u16,
     /// The last part of the page; 0 for an empty page.
     pub next_part_number_marker: u16,
-    /// As capped.
+    /// The page size that was applied: `max-parts`, capped at the limit.
     pub max_parts: u32,
     /// Whether more pages follow.
     pub is_truncated: bool,
     /// Whether the key is percent-encoded.
     pub encodes_url: bool,
-    /// `CRC32`, … as the upload was begun with.
+    /// The checksum algorithm that CreateMultipartUpload chose, such as `CRC32`.
     pub checksum_algorithm: Option<&'static str>,
     /// `FULL_OBJECT` or `COMPOSITE`.
     pub checksum_type: Option<&'static str>,
-    /// `None`: `STANDARD`.
+    /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
-    /// Ascending.
+    /// The parts of this page, sorted by number.
     pub parts: Vec<ListedPart>,
 }
 
-/// `ListPartsResult`.
+/// Writes the response of ListParts.
 #[must_use]
 pub fn list_parts(answer: &ListParts) -> String {
     let mut document = Document::new("ListPartsResult");
     document.text("Bucket", &answer.bucket);
     match answer.encodes_url {
         true => document.name("Key", &answer.key, true),
-        // The client already knows the key.
+        // The client already knows the key, so characters that XML forbids may be replaced.
         false => document.text("Key", &answer.key),
     }
     document.text("UploadId", &answer.upload_id);
     document.owner("Initiator", &answer.initiator);
     document.owner("Owner", &answer.owner);
     document.storage_class(answer.storage_class.as_deref());
+
     document.value("PartNumberMarker", answer.part_number_marker);
     document.value("NextPartNumberMarker", answer.next_part_number_marker);
     document.value("MaxParts", answer.max_parts);
@@ -101,6 +102,7 @@ pub fn list_parts(answer: &ListParts) -> String {
     document.value("IsTruncated", answer.is_truncated);
     document.optional("ChecksumAlgorithm", answer.checksum_algorithm);
     document.optional("ChecksumType", answer.checksum_type);
+
     for part in &answer.parts {
         document.open("Part");
         document.value("PartNumber", part.number);
@@ -123,17 +125,17 @@ pub struct ListedUpload {
     pub key: String,
     /// The upload.
     pub upload_id: String,
-    /// Who began it.
+    /// Who began the upload.
     pub initiator: Owner,
     /// Who will own the object.
     pub owner: Owner,
-    /// When it was begun.
+    /// When the upload began.
     pub initiated_ms: u64,
-    /// `CRC32`, … as the upload was begun with.
+    /// The checksum algorithm that CreateMultipartUpload chose, such as `CRC32`.
     pub checksum_algorithm: Option<&'static str>,
     /// `FULL_OBJECT` or `COMPOSITE`.
     pub checksum_type: Option<&'static str>,
-    /// `None`: `STANDARD`.
+    /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
 }
 
@@ -143,31 +145,31 @@ pub struct ListedUpload {
 pub struct ListMultipartUploads {
     /// The bucket.
     pub bucket: String,
-    /// Echo; empty where none was given.
+    /// The request's `key-marker`, or an empty string if it had none.
     pub key_marker: String,
-    /// Echo; empty where none was given.
+    /// The request's `upload-id-marker`, or an empty string if it had none.
     pub upload_id_marker: String,
     /// The last upload's key, or the common prefix that the page ends with.
     pub next_key_marker: String,
     /// The last upload's id.
     pub next_upload_id_marker: String,
-    /// Echo.
+    /// The request's `prefix`, which the response repeats.
     pub prefix: Option<String>,
-    /// Echo.
+    /// The request's `delimiter`, which the response repeats.
     pub delimiter: Option<String>,
-    /// As capped.
+    /// The page size that was applied: `max-uploads`, capped at the limit.
     pub max_uploads: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
     /// Whether more pages follow.
     pub is_truncated: bool,
-    /// By key, then by the time they were begun.
+    /// The uploads, sorted by key and then by start time.
     pub uploads: Vec<ListedUpload>,
-    /// In byte order.
+    /// The common prefixes, in byte order.
     pub common_prefixes: Vec<String>,
 }
 
-/// `ListMultipartUploadsResult`.
+/// Writes the response of ListMultipartUploads.
 #[must_use]
 pub fn list_multipart_uploads(answer: &ListMultipartUploads) -> String {
     let url = answer.encodes_url;
@@ -188,6 +190,7 @@ pub fn list_multipart_uploads(answer: &ListMultipartUploads) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", answer.is_truncated);
+
     for upload in &answer.uploads {
         document.open("Upload");
         document.name("Key", &upload.key, url);
@@ -200,6 +203,7 @@ pub fn list_multipart_uploads(answer: &ListMultipartUploads) -> String {
         document.optional("ChecksumType", upload.checksum_type);
         document.close("Upload");
     }
+
     for prefix in &answer.common_prefixes {
         document.open("CommonPrefixes");
         document.name("Prefix", prefix, url);
@@ -276,6 +280,7 @@ mod tests {
                 checksums: crc(Some("COMPOSITE")),
             }],
         });
+
         let seen = leaves(&xml);
         assert_eq!(seen[..3], ["Bucket=b", "Key=k%20%2B", "UploadId=u"]);
         assert_eq!(
@@ -323,6 +328,7 @@ mod tests {
             common_prefixes: vec!["x y/".into()],
             ..ListMultipartUploads::default()
         });
+
         let seen = leaves(&xml);
         assert_eq!(
             seen[..10],

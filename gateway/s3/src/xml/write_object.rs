@@ -16,13 +16,13 @@ fn copy_result(
     document.finish()
 }
 
-/// `CopyObjectResult`; the ETag without quotes.
+/// Writes the response of CopyObject. `etag` must have no quotes.
 #[must_use]
 pub fn copy_object(etag: &str, last_modified_ms: u64, checksums: &Checksums) -> String {
     copy_result("CopyObjectResult", etag, last_modified_ms, checksums)
 }
 
-/// `CopyPartResult`; the ETag without quotes.
+/// Writes the response of UploadPartCopy. `etag` must have no quotes.
 #[must_use]
 pub fn copy_part(etag: &str, last_modified_ms: u64, checksums: &Checksums) -> String {
     copy_result("CopyPartResult", etag, last_modified_ms, checksums)
@@ -39,7 +39,7 @@ pub struct DeleteOutcome {
     pub result: Result<Option<String>, S3Error>,
 }
 
-/// `DeleteResult`; a quiet one leaves out what succeeded.
+/// Writes the response of DeleteObjects. If `is_quiet` is set, it lists only the failures.
 #[must_use]
 pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
     let mut document = Document::new("DeleteResult");
@@ -67,6 +67,7 @@ pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
             }
         }
     }
+
     document.finish()
 }
 
@@ -86,12 +87,14 @@ pub struct RequestedAttributes {
 }
 
 impl RequestedAttributes {
-    /// Reads `x-amz-object-attributes`: at least one known name, several lines or commas. Unknown ones are refused.
+    /// Parses `x-amz-object-attributes`, a comma-separated list that may span several header lines. Refuses an empty list and
+    /// unknown names.
     pub fn from_headers(headers: &http::HeaderMap) -> Result<Self, S3Error> {
         const NAME: &str = "x-amz-object-attributes";
         let refuse = |value: &str| {
             S3Error::invalid_argument("Invalid attribute name specified.", NAME, value)
         };
+
         let mut wanted = Self::default();
         for line in headers.get_all(NAME) {
             let line = line.to_str().map_err(|_| refuse(""))?;
@@ -110,6 +113,7 @@ impl RequestedAttributes {
                 }
             }
         }
+
         if wanted == Self::default() {
             return Err(S3Error::invalid_request(
                 "The x-amz-object-attributes header specifying the attributes to be retrieved is either missing or empty",
@@ -122,48 +126,48 @@ impl RequestedAttributes {
 /// One part in `ObjectParts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttributesPart {
-    /// 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u16,
-    /// Its size.
+    /// The part's size.
     pub size_bytes: u64,
-    /// Its checksums; the type is not written here.
+    /// The part's checksums. Their `kind` is ignored, because parts have no checksum type.
     pub checksums: Checksums,
 }
 
-/// `ObjectParts`: the count, and one page of parts where they have checksums of their own.
+/// The `ObjectParts` element. It always has the number of parts. If the parts have their own checksums, it also lists one page of
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttributesParts {
-    /// Parts of the object.
+    /// The number of parts in the whole object.
     pub total: u32,
-    /// Echo.
+    /// The part number after which this page starts, as requested.
     pub part_number_marker: u16,
     /// The last part of the page.
     pub next_part_number_marker: u16,
-    /// As capped.
+    /// The requested page size, capped at the limit.
     pub max_parts: u32,
     /// Whether more pages follow.
     pub is_truncated: bool,
-    /// The page.
+    /// The parts of this page.
     pub parts: Vec<AttributesPart>,
 }
 
 /// The available attributes; the writer leaves out those that were not requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectAttributes {
-    /// Without quotes, and written without: this answer alone has them bare.
+    /// The ETag, without quotes. Unlike other responses, GetObjectAttributes does not add them.
     pub etag: String,
-    /// Of the whole object.
+    /// The checksums of the whole object.
     pub checksums: Checksums,
     /// `None` for an object that was not uploaded in parts.
     pub parts: Option<AttributesParts>,
-    /// `None`: `STANDARD`.
+    /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
-    /// Its size.
+    /// The object's size.
     pub size_bytes: u64,
 }
 
-/// `GetObjectAttributesResponse`
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
+/// Writes the response of GetObjectAttributes (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
 #[must_use]
 pub fn object_attributes(wanted: RequestedAttributes, object: &ObjectAttributes) -> String {
     let mut document = Document::new("GetObjectAttributesResponse");
@@ -250,12 +254,14 @@ mod tests {
                 result: Err(ErrorCode::AccessDenied.into()),
             },
         ];
+
         let failure = [
             "Error/Key=b",
             "Error/Code=AccessDenied",
             "Error/Message=Access Denied",
         ];
         assert_eq!(leaves(&delete_objects(&outcomes, true)), failure);
+
         let all = leaves(&delete_objects(&outcomes, false));
         let deleted = [
             "Deleted/Key=a<",
@@ -287,6 +293,7 @@ mod tests {
             storage_class: Some("GLACIER".into()),
             size_bytes: 5,
         };
+
         let mut headers = http::HeaderMap::new();
         headers.append(
             "x-amz-object-attributes",
@@ -297,6 +304,7 @@ mod tests {
             leaves(&object_attributes(wanted, &object)),
             ["ETag=e-1", "ObjectSize=5"]
         );
+
         headers.append(
             "x-amz-object-attributes",
             "Checksum,ObjectParts,StorageClass".parse().unwrap(),

@@ -8,11 +8,11 @@ use super::write_list::{ListedObject, USUAL_DETAILS_BYTES};
 /// One version of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionEntry {
-    /// Its id, as clients name it.
+    /// The version id that clients see.
     pub id: String,
-    /// Whether it is the newest of its key.
+    /// Whether this is the newest version of its key.
     pub is_latest: bool,
-    /// What it is.
+    /// The object or the delete marker.
     pub what: VersionEntryKind,
 }
 
@@ -23,9 +23,9 @@ pub enum VersionEntryKind {
     Object(ListedObject),
     /// A delete marker.
     Marker {
-        /// Its key.
+        /// The marker's key.
         key: String,
-        /// When it was made.
+        /// When the marker was created.
         last_modified_ms: u64,
         /// The bucket's owner.
         owner: Owner,
@@ -37,27 +37,28 @@ pub enum VersionEntryKind {
 pub struct VersionsPage {
     /// The bucket.
     pub bucket: String,
-    /// Echo.
+    /// The request's `prefix`, which the response repeats.
     pub prefix: String,
-    /// Echo.
+    /// The request's `key-marker`, which the response repeats.
     pub key_marker: String,
-    /// Echo.
+    /// The request's `version-id-marker`, which the response repeats.
     pub version_id_marker: String,
-    /// Where the next page begins: the last key or prefix, and the last version id, if the page ends with a version.
+    /// The key marker and version id marker for the next page, or `None` on the last page. There is no version id if this page
+    /// ends with a common prefix.
     pub next: Option<(String, Option<String>)>,
-    /// Echo.
+    /// The request's `delimiter`, which the response repeats.
     pub delimiter: Option<String>,
-    /// As capped.
+    /// The page size that was applied: `max-keys`, capped at the limit.
     pub max_keys: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
     /// Sorted by key, then from newest to oldest.
     pub versions: Vec<VersionEntry>,
-    /// In byte order.
+    /// The common prefixes, in byte order.
     pub common_prefixes: Vec<String>,
 }
 
-/// `ListVersionsResult`.
+/// Writes the response of ListObjectVersions.
 #[must_use]
 pub fn list_versions(page: &VersionsPage) -> String {
     let mut document = Document::new("ListVersionsResult");
@@ -77,6 +78,7 @@ pub fn list_versions(page: &VersionsPage) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", page.next.is_some());
+
     document.reserve(page.versions.iter().map(usual_bytes).sum());
     for version in &page.versions {
         write_version(&mut document, version, page.encodes_url);
@@ -164,6 +166,7 @@ mod tests {
             versions: vec![marker, object],
             ..VersionsPage::default()
         };
+
         let written = list_versions(&page);
         let leaves = leaves(&written);
         let next = ["NextKeyMarker=a%20b", "NextVersionIdMarker=v1"];

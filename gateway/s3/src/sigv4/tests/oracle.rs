@@ -1,4 +1,4 @@
-//! Whatever the SDKs' signer signs, we accept.
+//! Checks that the verifier accepts every request that the AWS SDK's signer produces.
 
 use super::*;
 use aws_credential_types::Credentials;
@@ -35,6 +35,7 @@ fn signed(
         .build()
         .unwrap()
         .into();
+
     let mut builder = http::Request::builder()
         .method(method)
         .uri(format!("http://s3.example.com{uri}"));
@@ -42,6 +43,7 @@ fn signed(
         builder = builder.header(name, value);
     }
     let mut request = builder.body(()).unwrap();
+
     let lines = headers
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()));
@@ -54,7 +56,8 @@ fn signed(
     .unwrap();
     let (instructions, _) = sign(signable, &params).unwrap().into_parts();
     instructions.apply_to_request_http1x(&mut request);
-    // On the wire the URI has origin form, and the host is a header.
+
+    // On the wire, the URI has only the path and the query, and the host is a header.
     let mut parts = request.into_parts().0;
     parts
         .headers

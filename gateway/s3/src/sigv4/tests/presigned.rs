@@ -140,7 +140,7 @@ fn a_signed_header_may_stand_in_the_query_of_a_url_alone() {
     for other in [
         with_header(url.clone(), "x-amz-acl", "public-read"),
         with_uri(url, |uri| uri.replace("=private", "=public-read")),
-        // In a request that is signed by its headers, a header is a header.
+        // Only in a presigned URL can a query parameter stand in for a signed header.
         without_header(client.payload("UNSIGNED-PAYLOAD").sign(), "x-amz-acl"),
     ] {
         check_refused(&other, ErrorCode::SignatureDoesNotMatch, 403);
