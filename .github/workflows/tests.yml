@@ -44,7 +44,7 @@ jobs:
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
-      # The tests of upgrades would otherwise build the earlier releases each time.
+      # The tests of upgrades would otherwise build the last release each time.
       - if: ${{ !inputs.part }}
         uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:

@@ -252,7 +252,7 @@ def test_a_full_mirror_without_snapshots_warns(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("old", [0, 1], ids=["leader", "follower"])
-def test_a_full_mirror_with_the_last_release_warns(tmp_path: Path, old: int) -> None:
+def test_a_full_mirror_with_release_0_4_0_warns(tmp_path: Path, old: int) -> None:
     with ExitStack() as stack:
         sites = first, second = [Store(tmp_path / name) for name in ("first", "second")]
         for site in sites:
@@ -271,7 +271,7 @@ def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)], ids=["leader-first", "follower-first"])
-def test_a_pair_of_the_last_release_is_upgraded_site_by_site(tmp_path: Path, order: tuple[int, int]) -> None:
+def test_a_pair_of_release_0_4_0_is_upgraded_site_by_site(tmp_path: Path, order: tuple[int, int]) -> None:
     with ExitStack() as stack:
         sites = first, second = [Store(tmp_path / name) for name in ("first", "second")]
         for site in sites:

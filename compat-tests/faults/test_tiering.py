@@ -16,7 +16,7 @@ from harness.cluster import Cluster, Keys
 from harness.imports import describe, histories, in_parallel, running_target
 from harness.names import fresh_name
 from harness.process import wait_until
-from harness.release import binary_of, long_unless_built
+from harness.release import binary_of
 from harness.tiers import TIER_BUCKET, files_with, move_everything, refusal, remote_keys, tier_words, versions
 
 PLAINTEXT = b"nobody at the remote may read this"
@@ -103,7 +103,6 @@ def test_objects_move_out_are_read_and_come_home(store, remote, cold, tmp_path):
     assert [describe(s3, **it) for it in named] == expected
 
 
-@long_unless_built("e07a261")
 def test_objects_of_an_earlier_release_are_sealed_on_their_way_out(remote, cold, tmp_path, monkeypatch):
     current, there = os.environ["RINGFORT_BIN"], remote.s3()
     monkeypatch.setenv("RINGFORT_BIN", binary_of("e07a261"))
