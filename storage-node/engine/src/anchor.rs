@@ -1,4 +1,5 @@
-//! The anchor: a small file of its own that holds the promise horizon and the known-synced position.
+//! The anchor: a small file that holds two values. The *promise horizon* is a time beyond which this disk has promised no ballot.
+//! The *known-synced position* is the point up to which the log is certainly durable.
 //!
 //! ```text
 //! anchor := slot at 0 ‖ zeros ‖ slot at 4096 ‖ zeros     (8192 bytes)
@@ -31,7 +32,7 @@ const CRC_AT: usize = SLOT_LEN - 4;
 const SLOTS_AT: [u64; 2] = [0, 4096];
 const FILE_LEN: u64 = 8192;
 
-/// The contents of a slot.
+/// The contents of one of the anchor file's two slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AnchorFacts {
     pub(crate) counter: u64,
@@ -41,7 +42,7 @@ pub struct AnchorFacts {
     pub synced: Position,
 }
 
-/// The open anchor.
+/// The open anchor file, and the contents of its newest slot.
 #[derive(Debug)]
 pub struct Anchor {
     file: Arc<dyn DiskFile>,
@@ -63,7 +64,7 @@ impl Anchor {
         disk.sync_directory()
     }
 
-    /// Reads the file; `None` if neither slot reads back.
+    /// Reads the file. Returns `None` if both slots are damaged.
     pub fn open(disk: &dyn Disk) -> io::Result<Option<Self>> {
         let file = disk.open(ANCHOR_NAME)?;
         let slots = SLOTS_AT.map(|at| {
@@ -92,7 +93,7 @@ impl Anchor {
         slots.iter().all(Option::is_some) && newest == Some(&self.facts)
     }
 
-    /// Rewrites both slots in turn, so that at any moment one of them, or this process's memory, is good.
+    /// Rewrites both slots from memory, one after the other, so that a crash can tear at most one of them.
     pub(crate) fn write_both(&mut self) -> io::Result<()> {
         for _ in SLOTS_AT {
             self.write(self.facts.horizon, self.facts.synced)?;
@@ -100,12 +101,12 @@ impl Anchor {
         Ok(())
     }
 
-    /// Whether `horizon` would survive the loss of either slot.
+    /// Whether both slots hold at least `horizon`, so that it would survive the loss of either slot.
     pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
         self.both(|slot| slot.horizon >= horizon)
     }
 
-    /// Whether the known-synced position would be beyond `segment` after the loss of either slot.
+    /// Whether the synced position in both slots lies beyond `segment`.
     pub(crate) fn is_past(&self, segment: u64) -> bool {
         self.both(|slot| slot.synced.segment > segment)
     }
@@ -114,9 +115,10 @@ impl Anchor {
         self.slots.iter().all(|slot| slot.is_some_and(&holds))
     }
 
-    /// Durably writes the horizon and position to the older slot. Neither ever decreases. A new horizon is [held
-    /// twice](Anchor::holds_twice) after two writes. Any failure but that of the sync can be retried: the newer slot is
-    /// untouched.
+    /// Durably writes the horizon and the synced position to the older slot. Neither value ever decreases. A new horizon is in
+    /// [both slots](Anchor::holds_twice) after two calls.
+    ///
+    /// The call may be retried after any error except a failed sync, because the newer slot is untouched.
     pub fn write(&mut self, horizon: Timestamp, synced: Position) -> io::Result<()> {
         let facts = AnchorFacts {
             counter: self.facts.counter + 1,

@@ -12,12 +12,12 @@ use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Engine {
-    /// Why the disk does not respond: it hangs, or its files cannot be reached.
+    /// Returns why the disk is unavailable (it hangs, or its files cannot be reached), or `None` if it responds.
     #[must_use]
     pub fn unavailable(&self) -> Option<String> {
         let store = &self.inner.store;
         let condition = store.watchdog.condition();
-        // One watchdog covers both devices, and either can stall the queue.
+        // One watchdog covers the disk and the index's device, and cannot tell which of the two hangs.
         if matches!(condition, ReadsHang | WritesHang) && store.options.index_folder.is_some() {
             return Some("the disk or the device of its --index-dir hangs: check both".to_owned());
         }
@@ -56,7 +56,7 @@ impl Engine {
         after.is_some_and(|after| self.inner.used_at.lock().elapsed() >= after)
     }
 
-    /// Notes work that keeps the disk spinning anyway.
+    /// Records that the disk is in use, which postpones the moment at which it may spin down.
     pub fn note_use(&self) {
         if self.inner.store.options.rests_after.is_some() {
             *self.inner.used_at.lock() = tokio::time::Instant::now();
@@ -81,10 +81,11 @@ impl Engine {
         self.on_a_thread(move |inner| {
             let store = &inner.store;
             store.ask_free_bytes();
-            // These faults are the caller's to inject, at calls that it expects.
+            // Do not probe in a simulation: an extra call could use up a fault that the test has injected for another call.
             if store.options.is_driven_by_caller {
                 return Ok(());
             }
+
             let is_of_process =
                 |error: &io::Error| is_transient(error) && error.raw_os_error().is_some();
             let (mut error, index) = (store.disk.open(ANCHOR_NAME).err(), store.index.place());
@@ -99,6 +100,7 @@ impl Engine {
             let what = if is_away { "its index" } else { "the disk" };
             let why = error.map(|it| format!("{what} is missing or unreadable: {it}"));
             store.watchdog.set_missing(why);
+
             if writes && is_there {
                 store.write_probe()?;
             }
@@ -109,7 +111,7 @@ impl Engine {
 }
 
 impl Store {
-    /// A failure has the same effect as that of any other write.
+    /// Writes and syncs one block of the probe file. A failure is handled like that of any other write, so it may close the disk.
     fn write_probe(&self) -> Result<(), EngineError> {
         self.gate.check()?;
         let file = match self.disk.open(PROBE_FILE) {

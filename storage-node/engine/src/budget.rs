@@ -1,7 +1,8 @@
-//! Background work's shares of a spinning disk's time (docs/internals/design/overload.md).
+//! Limits background work to a share of a spinning disk's time (docs/internals/design/overload.md).
 //!
-//! A job runs under an [`Account`], and each disk charges its calls to it. Between two pieces of work, the job waits until what was
-//! charged before its last call fits the share. So jobs take turns, and none waits while it holds a lock.
+//! A job runs under an [`Account`], to which each disk charges the job's calls. Between two pieces of work, the job sleeps until
+//! the time charged up to its last call fits the share. For example, with a share of 10 %, a read of 8 ms uses up 80 ms. So jobs
+//! take turns, and none sleeps while it holds a lock.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -11,37 +12,38 @@ use tokio::time::{Instant, sleep_until};
 
 const SEEK: Duration = Duration::from_millis(8);
 const BYTES_PER_US: u64 = 200;
-/// One large piece, such as a checkpoint, holds up the other jobs for at most this long.
+/// The longest that one expensive piece of work, such as a checkpoint, can make background jobs wait.
 const DEBT_MAX: Duration = Duration::from_secs(30);
-/// How soon a job that waits notices that it need not.
+/// How often a waiting job checks whether its limit has been lifted.
 const RECHECK_EVERY: Duration = Duration::from_millis(100);
 
 tokio::task_local! {
     static ACCOUNT: Option<Arc<Account>>;
 }
 
-/// Work of one kind shares a part of each disk's time.
+/// A class of background work. All jobs of a class together get one share of each disk's time.
 #[derive(Clone, Copy, Debug)]
 pub enum Share {
     /// Checks and upkeep.
     Routine,
-    /// What other disks copy from this one.
+    /// Reads for other disks that copy data from this one.
     Repair,
 }
 
-/// One disk's time.
+/// Tracks how much of one disk's time background work has used.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    /// Until when each [`Share`] is spent.
+    /// For each [`Share`], the time until which it is used up.
     spent: Mutex<[Option<Instant>; 2]>,
     is_lifted: AtomicBool,
 }
 
-/// What one job or request owes.
+/// Tracks the disk time that one job or request has used, and when it may continue.
 pub struct Account {
     share: Share,
     percent: Box<dyn Fn() -> u32 + Send + Sync>,
-    /// The cost of queued reads and writes for which no call has waited yet.
+    /// The estimated cost of prefetches and buffered writes that has not been charged yet. The next call that waits for the disk
+    /// pays it.
     queued: Mutex<Duration>,
     next_turn: Mutex<Option<Instant>>,
 }
@@ -51,7 +53,8 @@ fn cost_of(bytes: u64) -> Duration {
 }
 
 impl Account {
-    /// Runs work under a new account. `percent` is the share's current size; from 100, the work is free.
+    /// Runs `work` under a new account. `percent` returns the share of disk time that it may currently use; 100 or more means no
+    /// limit.
     pub fn scope<F: Future>(
         share: Share,
         percent: Box<dyn Fn() -> u32 + Send + Sync>,
@@ -66,7 +69,7 @@ impl Account {
         ACCOUNT.scope(Some(Arc::new(account)), Box::pin(work))
     }
 
-    /// The caller's account and the size of its share, unless its work is free.
+    /// Returns the calling task's account and its share in percent, or `None` if its work is not limited.
     pub(crate) fn current() -> Option<(Arc<Self>, u32)> {
         let account = ACCOUNT.try_with(Clone::clone).ok()??;
         let percent = (account.percent)().max(1);
@@ -74,7 +77,7 @@ impl Account {
     }
 }
 
-/// Keeps the caller's account for work on another thread.
+/// Wraps `work` so that it is charged to the caller's account even if it runs on another thread.
 pub(crate) fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let account = ACCOUNT.try_with(Clone::clone).ok().flatten();
     move || ACCOUNT.sync_scope(account, work)
@@ -88,13 +91,13 @@ pub(crate) fn note_queued(bytes: u64) {
 }
 
 impl Budget {
-    /// For a disk that only claims to spin.
+    /// Turns the limits off or on. They are off for a disk that does not really spin.
     pub(crate) fn lift(&self, is_lifted: bool) {
         self.is_lifted.store(is_lifted, Relaxed);
     }
 
-    /// Charges a call for a seek and its bytes, not for its wait behind clients. It never costs more than it took: the page
-    /// cache may have answered.
+    /// Charges a disk call to the caller's account. The cost is an estimate for one seek plus `bytes`, so time spent waiting
+    /// behind clients is free. It is capped at what the call `took`, because the page cache may have answered.
     pub(crate) fn charge(&self, bytes: u64, took: Duration) {
         let account = Account::current().filter(|_| !self.is_lifted.load(Relaxed));
         let Some((account, percent)) = account else {
@@ -105,7 +108,7 @@ impl Budget {
         *queued = queued.saturating_sub(cost);
         let (now, mut shares) = (Instant::now(), self.spent.lock());
         let spent = &mut shares[account.share as usize];
-        // The time that the call took counts as waiting.
+        // Measure from the start of the call, so that its own duration counts towards the job's pause.
         let began = now.checked_sub(took).unwrap_or(now);
         let until = spent.unwrap_or(began).max(began) + cost * 100 / percent;
         *spent = Some(until.min(now + DEBT_MAX));
@@ -114,7 +117,7 @@ impl Budget {
     }
 }
 
-/// Ends a piece of work, and waits for the turn of the next.
+/// Waits until the calling job's share of disk time allows more work. Call this between two pieces of work.
 pub async fn next_turn() {
     while let Some((account, _)) = Account::current() {
         *account.queued.lock() = Duration::ZERO;
@@ -131,7 +134,7 @@ mod tests {
     use super::*;
     use tokio::time::{sleep, timeout};
 
-    /// How many reads a job makes in eight seconds, if each takes this long.
+    /// Returns how many reads a job makes in eight seconds, if each takes `took_ms`.
     async fn reads(budget: &Budget, (share, percent): (Share, u32), took_ms: u64) -> u32 {
         let (took, mut count) = (Duration::from_millis(took_ms), 0);
         let job = Account::scope(share, Box::new(move || percent), async {

@@ -1,7 +1,8 @@
 //! Checkpoints move the changes since the last one from memory to the index file, in the background.
 //!
-//! Freezing the table is quick, and reads then consult both tables and the file. Nothing waits for the slow part unless the
-//! writer gets four tables ahead.
+//! A checkpoint first *freezes* the in-memory table of changes: it sets that table aside and starts an empty one. That is quick.
+//! While the frozen table is being written, reads consult both tables and the file. The log's writer waits only if enough changes
+//! for four more checkpoints pile up.
 
 use super::index::digest::Digest;
 use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
@@ -20,17 +21,18 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The retry interval on a full disk.
+/// How long to wait before retrying a checkpoint that failed, for example on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How many tables' worth of changes the writer may get ahead.
+/// The log's writer waits once memory holds enough changes for this many checkpoints.
 const OVERRUN: usize = 4;
-/// A disk that hardly changes for so long writes a checkpoint, which shortens the replay after a power loss.
+/// A disk that has been almost idle for this long writes a checkpoint, which shortens the replay after a power loss.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
-/// The leases of background jobs alone change fewer entries than this.
+/// A disk counts as idle if fewer than this many index entries change. The leases of background jobs alone stay below that.
 const FEW_CHANGES: usize = 32;
-/// So many changes are due if each would cost a seek in a replay.
+/// A checkpoint is due after this many changes if replaying each of them after a crash would cost a seek.
 const SEEKING_CHANGES_MAX: usize = 10_000;
-/// A disk that fills up writes checkpoints sooner, while they have room, but at most one for so many bytes of log.
+/// A disk that is filling up writes checkpoints more often, while they still fit. However little space is left, that rule waits
+/// for this many bytes of log between two checkpoints.
 const LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The snapshot of changes that a checkpoint writes.
@@ -83,7 +85,7 @@ pub struct Checkpointer {
     reached: Mutex<Position>,
 }
 
-/// Whether the index is on a spinning disk, and too large to be read whole.
+/// Whether a replay would seek for each change, because the index is on a spinning disk and too large to be read whole.
 fn does_replay_seek(store: &Store) -> bool {
     let is_large = |(len, _)| len > SMALL_INDEX_BYTES;
     store.index.place().folder.is_rotational() && store.index.file_facts().is_ok_and(is_large)
@@ -118,7 +120,7 @@ impl Checkpointer {
         }
     }
 
-    /// Whether a checkpoint was requested but has not started. For caller-driven engines.
+    /// Whether a checkpoint was requested but has not started. An engine without a checkpoint thread polls this.
     pub fn is_due(&self) -> bool {
         self.orders.lock().is_due
     }
@@ -139,7 +141,7 @@ impl Checkpointer {
         self.holds_tables(OVERRUN)
     }
 
-    /// Whether the changes in memory are enough for this many checkpoints.
+    /// Whether memory holds at least `count` times the changes that make a checkpoint due.
     pub(crate) fn holds_tables(&self, count: usize) -> bool {
         let options = &self.store.options;
         let state = self.store.state.read();
@@ -147,10 +149,10 @@ impl Checkpointer {
             || state.active.bytes() >= options.checkpoint_table_bytes.saturating_mul(count)
     }
 
-    /// Blocks the writer until a checkpoint has freed memory. Returns at once if checkpoints are stuck.
+    /// Blocks the writer until a checkpoint has freed memory. Returns early if checkpoints are failing.
     pub(crate) fn wait_or_give_up(&self) {
         if self.store.options.is_driven_by_caller {
-            // The driver sees any error in the next operation that fails.
+            // The error can be ignored here: the engine's caller sees it in the next operation that fails.
             drop(self.run_one());
             return;
         }
@@ -162,12 +164,12 @@ impl Checkpointer {
         }
     }
 
-    /// Every record before it is in the index file.
+    /// Returns the log position of the last checkpoint. The index file covers every record before it.
     pub fn reached(&self) -> Position {
         *self.reached.lock()
     }
 
-    /// The checkpoint thread.
+    /// The main loop of the checkpoint thread.
     pub fn run(&self) {
         loop {
             let waiters = {
@@ -188,10 +190,12 @@ impl Checkpointer {
                 orders.is_due = false;
                 std::mem::take(&mut orders.waiters)
             };
+
             let result = self.run_one();
             let mut orders = self.orders.lock();
             orders.is_stuck = result.is_err();
-            // A full disk may gain space and a failing one may recover. A suspect index or a closed gate lasts until restart.
+            // Retry by ourselves if the cause may pass: a full disk may gain space, and a failing one may recover. A suspect
+            // index or a disk that is closed for writes needs a restart.
             orders.is_due |= matches!(result, Err(EngineError::Full | EngineError::Io { .. }));
             drop(orders);
             self.finished.notify_all();
@@ -211,12 +215,15 @@ impl Checkpointer {
         let store = &self.store;
         store.gate.check()?;
         self.orders.lock().is_due = false;
+
         let mut frozen = self.freeze(is_rebuilding);
-        // The write meets any other error again, and counts it.
+        // Only corruption ends the checkpoint here. The write below runs into any other error again, and counts it as a failure.
         if let Err(error @ EngineError::Corrupt { .. }) = store.prefetch_changes(&frozen.table) {
             return Err(error);
         }
-        // On a full disk, keep the remaining space for checkpoints that allow segments to be removed.
+
+        // On a full disk, drop the index's optional lists. The remaining space is needed for checkpoints, without which
+        // compaction cannot delete segments.
         let has_room = store.has_room_for_lists(store.options.reserve_bytes);
         let mut changes = frozen.take_batch(has_room);
         let mut written = store.index.write(&changes);
@@ -225,10 +232,11 @@ impl Checkpointer {
             written = store.index.write(&changes);
         }
         if written == Err(IndexError::Full) && store.index.place().is_moved {
-            // Compaction cannot help, so an operator must hear of it.
+            // Compaction frees no space on the index's own device, so report an error that an operator will see.
             let why = "the file system of --index-dir is full: free some space there";
             written = Err(IndexError::Transient(why.to_owned()));
         }
+
         match written {
             Ok(()) => {
                 let mut state = store.state.write();
@@ -239,7 +247,8 @@ impl Checkpointer {
                 *self.reached.lock() = frozen.checkpoint.position;
             }
             Err(IndexError::Transient(why)) => {
-                // The file's last state is intact and memory holds the rest, but memory cannot grow forever.
+                // The index file is intact and the changes are still in memory, so a retry is safe. But memory cannot grow
+                // forever, so close the disk after too many failures.
                 if self.failed.fetch_add(1, Ordering::Relaxed) + 1 >= TRIES {
                     let why = format!("the index cannot be written: {why}");
                     return Err(store.gate.close_until_restart(&why));
@@ -248,6 +257,7 @@ impl Checkpointer {
             }
             Err(error) => return Err(store.doubt(error)),
         }
+
         self.failed.store(0, Ordering::Relaxed);
         self.does_replay_seek
             .store(does_replay_seek(store), Ordering::Relaxed);
@@ -255,19 +265,21 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Freezes the table together with everything that must be consistent with it.
+    /// Sets the in-memory table of changes aside for a checkpoint, and starts an empty one. Captures the facts, digests, segments
+    /// and sums of the same moment.
     pub(super) fn freeze(&self, is_rebuilding: bool) -> CheckpointSnapshot {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
         if let Some(frozen) = state.frozen.take() {
-            // The older table never reached the file. Merge the newer one into it, so that it matches the current position and
-            // counts.
+            // The previous checkpoint failed, so its frozen table never reached the file. Merge the newer changes into that
+            // table, so that this checkpoint writes both.
             let newer = std::mem::take(&mut state.active);
             let mut whole =
                 Arc::try_unwrap(frozen).unwrap_or_else(|shared| Memtable::clone(&shared));
             whole.absorb(newer);
             state.active = whole;
         }
+
         self.bytes_since.store(0, Ordering::Relaxed);
         let changed = state.segments.take_changed();
         state.active.segments.extend(changed);
@@ -276,6 +288,7 @@ impl Checkpointer {
         state.stamp.number += 1;
         let table = Arc::new(std::mem::take(&mut state.active));
         state.frozen = Some(Arc::clone(&table));
+
         let facts = table
             .facts
             .iter()
@@ -302,6 +315,7 @@ impl Checkpointer {
         };
         let changed = table.segments.iter();
         let segments = changed.map(|number| (*number, entry(*number))).collect();
+
         CheckpointSnapshot {
             sums: state.sums.to_store(&table.sums),
             table,
@@ -327,7 +341,7 @@ mod tests {
     use crate::testing::{create, write_rows};
     use futures_util::FutureExt;
 
-    /// A disk of 16 TB has 60,000.
+    /// A disk of 16 TB has 60,000 segments, too many to write in every checkpoint.
     #[test]
     fn a_checkpoint_writes_the_segments_that_have_changed() {
         let engine = create(&SimulatedDisk::new(1));

@@ -1,4 +1,5 @@
-//! What replicas compare: the sums of a partition, and the rows and chunks of given leaves.
+//! Lets replicas compare their contents. Each partition's keys are hashed into 32 *leaves*, each with a checksum (its *sum*).
+//! Replicas compare the sums first, and then the rows and chunks of the leaves that differ.
 //!
 //! Sums are read from memory. The rows of a few leaves are found through the index's lists (`leaves.rs`). For many leaves, or if
 //! the lists are not built yet, the whole index is scanned in key order, a bounded piece at a time.
@@ -15,7 +16,7 @@ use ringfort_types::id::{ChunkId, RowKey};
 use std::collections::HashMap;
 use std::ops::Bound;
 
-/// Leaves of partitions: bit n of a partition's mask stands for leaf n.
+/// A selection of leaves (hash buckets) for each partition: bit n of the mask selects leaf n.
 pub type LeafMasks = HashMap<PartitionId, u32>;
 
 /// A row in a leaf.
@@ -26,7 +27,7 @@ pub type LeafRow = (RowKey, PartitionId, Ballot);
 pub struct ScanBatch<T, K> {
     /// The entries found, in order.
     pub found: Vec<T>,
-    /// Everything up to this key was examined. `None` if the scan is complete.
+    /// The last key examined, after which the next batch resumes. Is `None` if the scan is complete.
     pub examined: Option<K>,
 }
 
@@ -40,12 +41,12 @@ impl<T, K> ScanBatch<T, K> {
 }
 
 impl Engine {
-    /// The sums of a partition.
+    /// Returns the checksums of a partition's rows and chunks, which replicas compare.
     pub fn digest(&self, partition: PartitionId) -> Digest {
         self.inner.store.state.read().digests.of(partition)
     }
 
-    /// How often the sums of each stripe of partitions have changed since the disk was opened.
+    /// Returns, for each stripe (a fixed group of partitions), how often its checksums have changed since the disk was opened.
     pub fn digest_changes(&self) -> Vec<u64> {
         self.inner.store.state.read().digests.changes().to_vec()
     }
@@ -73,6 +74,7 @@ impl Engine {
                 }
             }
         }
+
         let mut after = None;
         loop {
             let chunks = store.chunks(after, page)?;
@@ -85,6 +87,7 @@ impl Engine {
                 None => break,
             }
         }
+
         let mut partitions: Vec<_> = kept.partitions().chain(anew.keys().copied()).collect();
         partitions.sort_unstable();
         partitions.dedup();
@@ -95,8 +98,8 @@ impl Engine {
         Ok(partitions)
     }
 
-    /// Rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after `after`. Examines
-    /// at most `examine` rows, and stops at about `limit` results or after one time slice.
+    /// Returns the rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after
+    /// `after`. Examines at most `examine` rows, and stops at about `limit` results or after one time slice.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -115,6 +118,7 @@ impl Engine {
         if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
             return Ok(sought);
         }
+
         let mut found = Vec::new();
         let (mut left, mut slice) = (examine.max(1), self.time_slice());
         let named = |table, key: &[u8]| {
@@ -152,7 +156,8 @@ impl Engine {
         })
     }
 
-    /// The fast path of [`Engine::scan_row_leaves`] for a few leaves. `None` if it does not apply.
+    /// The fast path of [`Engine::scan_row_leaves`] for a few leaves. Returns `None` if too many leaves are wanted, or the
+    /// index's lists are incomplete.
     fn seek_rows(
         &self,
         wanted: &LeafMasks,
@@ -163,6 +168,7 @@ impl Engine {
         if !self.are_few(wanted, |digest| &digest.rows) {
             return Ok(None);
         }
+
         let named = |table, key: &[u8]| {
             row_key(table, key).ok_or_else(|| store.doubt(index::doubt("a row's key is not valid")))
         };
@@ -185,24 +191,27 @@ impl Engine {
                 return Ok(Some(ScanBatch { found, examined }));
             }
         }
+
         let examined = None;
         Ok(Some(ScanBatch { found, examined }))
     }
 
-    /// Drops empty leaves. A new member asks for whole partitions, most of which may hold no rows: a bucket uses only 16.
+    /// Returns `wanted` without the leaves that are empty. A new member asks for whole partitions, and most of those may hold no
+    /// rows, because a bucket uses only 16 partitions.
     fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         self.inner.store.state.read().digests.occupied(wanted, tree)
     }
 
-    /// Compares with the partitions that hold anything in this tree: chunks fill all of them, and rows perhaps only 16.
+    /// Whether so few leaves are wanted that looking each one up beats a full scan. Only non-empty partitions count towards the
+    /// cost of that scan: chunks spread over all partitions, but rows perhaps over only 16.
     fn are_few(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> bool {
         let state = self.inner.store.state.read();
         let all = state.digests.partitions().map(|it| (it, u32::MAX));
         are_few(wanted, state.digests.occupied(&all.collect(), tree).len())
     }
 
-    /// Chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks, and stops at
-    /// about `limit` results or after one time slice.
+    /// Returns the chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks, and stops
+    /// at about `limit` results or after one time slice.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -217,6 +226,7 @@ impl Engine {
         if wanted.is_empty() {
             return Ok(ScanBatch::nothing());
         }
+
         if self.are_few(wanted, |digest| &digest.chunks) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
@@ -234,6 +244,7 @@ impl Engine {
                 });
             }
         }
+
         let (mut found, mut examined) = (Vec::new(), after);
         let (mut left, mut slice) = (examine, self.time_slice());
         loop {

@@ -1,11 +1,12 @@
-//! What a disk knows without its index, from feature level 5: which segments it needs, and which index it trusts.
+//! The inventory: a small file that says which segments a disk needs and which index it trusts, even if the index is lost. It
+//! exists from feature level 5.
 //!
 //! ```text
 //! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ zeros to a whole page
 //! ```
 //!
-//! It is written at each start, and before a segment is deleted. Its two copies are overwritten in turn, which needs no free space.
-//! Nothing relies on a change before both have it, so either copy will do.
+//! The inventory is written at each start, and before a segment is deleted. Its two copies are overwritten in turn, which needs
+//! no free space. Nothing relies on a change before both copies have it, so a reader may use either.
 
 use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
@@ -22,17 +23,18 @@ const MAGIC: [u8; 8] = *b"RFINVEN1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Inventory {
-    /// The oldest checkpoint that fits the log.
+    /// The oldest checkpoint from which the current log can still be replayed.
     pub(crate) oldest: Stamp,
-    /// The run that writes all later ones.
+    /// The id of the disk's latest run. A checkpoint after `oldest` is trusted only if this run wrote it.
     pub(crate) run: [u8; 16],
-    /// Whether the index is in a folder of its own, unless the disk still has one.
+    /// Whether the index belongs in a separate folder. An index file that is still on the data disk takes precedence.
     pub(crate) is_index_moved: bool,
-    /// The segments with live records, and the newest. All later ones are needed too. Empty from a restore to the next start.
+    /// The segments with live records, plus the newest segment. Any segment created after these is needed too. The list is empty
+    /// between loading a backup and the next start.
     pub(crate) segments: Vec<u64>,
 }
 
-/// Why a disk must not rely on the index with this checkpoint.
+/// Returns why the disk must not trust the index that has this checkpoint, or `None` if it may.
 pub(crate) fn mismatch(
     checkpoint: &CheckpointFacts,
     disk: DiskId,
@@ -48,7 +50,7 @@ pub(crate) fn mismatch(
 }
 
 impl Inventory {
-    /// `None` if no copy is intact.
+    /// Reads the inventory. Returns `None` if neither copy exists intact.
     pub(crate) fn read(disk: &dyn Disk) -> Result<Option<Self>, EngineError> {
         match INVENTORY_NAMES.map(|name| Self::read_copy(disk, name)) {
             [Ok(Some(it)), _] | [_, Ok(Some(it))] => Ok(Some(it)),
@@ -69,7 +71,7 @@ impl Inventory {
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), EngineError> {
         let (mut names, mut bytes) = (INVENTORY_NAMES, self.encode());
         bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
-        // The only intact copy goes last.
+        // If only one copy is intact, overwrite it last, so that a crash cannot destroy both.
         names.sort_by_key(|name| matches!(Self::read_copy(disk, name), Ok(Some(_))));
         let write_copy = |name| {
             let file = match disk.open(name) {
@@ -85,7 +87,7 @@ impl Inventory {
         }
     }
 
-    /// The segments that are needed, and not `there`.
+    /// Returns the needed segments that are absent from `there`, the set of existing files.
     pub(crate) fn missing(&self, there: &BTreeSet<u64>) -> Vec<u64> {
         let ends = self.segments.last().zip(there.last());
         let later = ends

@@ -1,4 +1,5 @@
-//! Reads the leaves of partitions' trees through the index's lists. The cost depends on those leaves, not on all stored data.
+//! Reads the keys in selected leaves (the hash buckets of a partition) from the index's lists. The cost depends on the size of
+//! those leaves, not on all stored data.
 
 use super::EngineError;
 use super::compare::LeafMasks;
@@ -13,7 +14,7 @@ use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Entries by their keys in their table.
+/// The partition and ballot of rows or chunks, by index key.
 type Entries = BTreeMap<Vec<u8>, (PartitionId, Ballot)>;
 
 /// Changes since the last checkpoint. `None` means removed.
@@ -22,7 +23,7 @@ type PendingChanges = BTreeMap<Vec<u8>, Option<(PartitionId, Ballot)>>;
 /// One piece of the leaves' contents.
 pub(super) struct LeafBatch {
     pub(super) entries: Entries,
-    /// The piece is complete up to this key. `None` if nothing follows.
+    /// The key up to which this batch is complete, or `None` if no entries follow it.
     pub(super) end: Option<Vec<u8>>,
 }
 
@@ -43,8 +44,8 @@ impl LeafBatch {
     }
 }
 
-/// Whether seeking to each of these leaves, again for every thousand entries, costs less than half as much as scanning all
-/// leaves. A seek counts as eight entries.
+/// Whether looking up the `wanted` leaves one by one costs at most half as much as scanning all leaves. The estimate assumes one
+/// seek per leaf for every thousand entries returned, and that a seek costs as much as reading eight entries.
 pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
     let wanted = wanted.values().map(|mask| u64::from(mask.count_ones()));
     let (wanted, all) = (wanted.sum::<u64>(), (partitions * LEAVES) as u64);
@@ -52,8 +53,8 @@ pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
 }
 
 impl Store {
-    /// The next piece of the leaves' contents, in key order: at most `limit` entries. Examines at most `examine` changes since
-    /// the last checkpoint. `None` if the lists are not built yet.
+    /// Returns up to `limit` entries of the `wanted` leaves, in key order. Examines at most `examine` of the changes since the
+    /// last checkpoint. Returns `None` if the index's lists are not built yet.
     pub(super) fn in_leaves(
         &self,
         kind: ListKind,
@@ -75,6 +76,7 @@ impl Store {
             if !snapshot.has_lists()? {
                 return Ok(None);
             }
+
             let last = changes.last_key_value().map(|(key, _)| key.clone());
             let mut piece = LeafBatch {
                 entries: Entries::new(),
@@ -83,6 +85,7 @@ impl Store {
             for leaf in leaves(kind, wanted) {
                 piece.add(&*snapshot, leaf, from, limit)?;
             }
+
             for (key, change) in changes {
                 match change.filter(|(partition, _)| is_in(kind, wanted, *partition, &key)) {
                     Some(entry) => piece.entries.insert(key, entry),
@@ -280,10 +283,12 @@ mod tests {
         let has_lists = || engine.inner.store.index.snapshot().unwrap().has_lists();
         let list_once = || engine.list_once().now_or_never().unwrap();
         let used = disk.used_bytes();
+
         disk.set_capacity(Some(used + (9 << 20)));
         write_rows(&engine, 1_000..1_001);
         checkpoint(&engine);
         assert_eq!(has_lists(), Ok(true));
+
         disk.set_capacity(Some(used + (7 << 20)));
         let ballot = Ballot::last_at(Timestamp(1));
         write(
@@ -295,6 +300,7 @@ mod tests {
         );
         checkpoint(&engine);
         assert_eq!(has_lists(), Ok(false));
+
         disk.set_capacity(Some(used + (12 << 20)));
         while list_once().unwrap() {}
         assert_eq!(has_lists(), Ok(false));
@@ -303,7 +309,7 @@ mod tests {
         assert_eq!(has_lists(), Ok(true));
     }
 
-    /// Changes are in memory, half way to the index file, and there; and pieces end anywhere.
+    /// The changes may be in the active table, the frozen table or the index file, and batches end at random keys.
     #[test]
     fn leaves_hold_what_a_walk_through_everything_finds_there() {
         for seed in 0..20 {

@@ -1,8 +1,11 @@
 //! The storage engine of one disk: [`Engine`] is the whole public surface of storage.
 //!
-//! It stores rows (accepted states of registers; the highest ballot wins), chunks and small facts, and acknowledges them only
-//! when they are durable. It knows nothing of promises, tombstones or manifests, except that it checks whether a row holds an
-//! object (`index/lists.rs`). docs/internals/design/disks.md.
+//! The engine stores three kinds of data, and acknowledges each write only when it is durable. A *row* is the accepted state of a
+//! register; the highest ballot wins. A *chunk* is a piece of a large body. A *fact* is a small value that only rises, such as a
+//! partition's epoch.
+//!
+//! Voting and garbage collection belong to the node above. The engine looks into a row only to list it (`index/lists.rs`), to
+//! count usage, and to recognise deletes on a full disk. See docs/internals/design/disks.md.
 
 pub mod anchor;
 mod availability;
@@ -88,7 +91,7 @@ struct Inner {
     queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
     reclaimer: Compactor,
-    /// Set if the caller drives the engine.
+    /// The log's writer, if the caller runs it through [`Engine::step`]. Otherwise the writer thread owns it.
     writer: Mutex<Option<Writer>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     room: Arc<Semaphore>,
@@ -117,7 +120,7 @@ impl Future for Commit {
 }
 
 impl Commit {
-    /// The outcome, if it is already known.
+    /// Returns the outcome, if it is already known.
     pub fn now(&mut self) -> Option<Result<(), EngineError>> {
         match self.done.try_recv() {
             Ok(result) => Some(result),
@@ -152,8 +155,8 @@ impl Engine {
         self.inner.store.cluster
     }
 
-    /// Waits for space in the queue, which applies backpressure to chunks and bodies. A request is capped at the size of the
-    /// queue. Cancel safe: nothing is reserved until it resolves.
+    /// Waits until the write queue has room for `bytes`, and reserves that room. This applies backpressure to chunks and bodies.
+    /// A request larger than the queue reserves the whole queue. Cancel safe: nothing is reserved until the future resolves.
     ///
     /// # Errors
     /// `WritesClosed`.
@@ -178,8 +181,8 @@ impl Engine {
             .map_err(|_| stopped())
     }
 
-    /// Enqueues a mutation, in the order of calls, except that rows may pass large chunks; does not block. The commit resolves
-    /// after the sync of its group, when the mutation is in the index.
+    /// Queues a mutation without blocking. Mutations are written in the order of the calls, except that rows may overtake large
+    /// chunks. The returned commit resolves once the mutation is synced and in the index.
     pub fn submit(&self, mutation: Mutation) -> Commit {
         let caching = match mutation {
             Mutation::Chunk { .. } => CachePolicy::Bypass,
@@ -193,7 +196,8 @@ impl Engine {
         self.enqueue(mutation, caching, |record| self.inner.queue.push(record))
     }
 
-    /// Says that more chunks of an upload are about to be submitted. A spinning disk lets them share a sync.
+    /// Announces that more chunks of an upload are about to be submitted. A spinning disk briefly waits for them, so that they
+    /// share one sync.
     pub fn expect_chunks(&self) {
         self.inner.queue.expect_chunks();
     }
@@ -222,6 +226,7 @@ impl Engine {
             Mutation::Link { source, .. } => RecordSource::Linked { source },
             _ => RecordSource::Submitted,
         };
+
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
             (Ok(()), None) => drop(sender.send(Err(EngineError::Io {
@@ -240,19 +245,20 @@ impl Engine {
         Commit { done }
     }
 
-    /// What is stored for a partition besides rows.
+    /// Returns the facts that are stored for a partition, such as its floor and its epochs.
     #[must_use]
     pub fn partition(&self, partition: PartitionId) -> PartitionFacts {
         partition_facts(&self.inner.store, partition)
     }
 
-    /// Increases whenever anything stored other than rows and chunks changes.
+    /// Returns a counter that rises whenever a fact (a floor, an epoch, a generation and so on) changes.
     #[must_use]
     pub fn fact_changes(&self) -> u64 {
         self.inner.store.state.read().fact_changes
     }
 
-    /// The newest join epoch for which this disk has lost its identity in a partition, if any.
+    /// Returns the highest join epoch under which this disk may no longer vote in a partition, or `None` if it has never lost its
+    /// identity there.
     #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
@@ -266,7 +272,7 @@ impl Engine {
         Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
     }
 
-    /// The stored generations of buckets after `after`, in id order, at most `limit`.
+    /// Returns the stored generations of up to `limit` buckets, in id order, starting after `after`.
     #[must_use]
     pub fn generations(
         &self,
@@ -289,13 +295,13 @@ impl Engine {
         found
     }
 
-    /// The promise horizon as it was found at start, before anything was written.
+    /// Returns the promise horizon that was found at startup. No earlier run has promised a ballot beyond this time.
     #[must_use]
     pub fn horizon_found(&self) -> Timestamp {
         self.inner.horizon_found
     }
 
-    /// The promise horizon that is on the disk now.
+    /// Returns the promise horizon that is stored now: the time beyond which this disk has promised no ballot.
     #[must_use]
     pub fn horizon_recorded(&self) -> Timestamp {
         self.inner.store.anchor.lock().facts.horizon
@@ -309,7 +315,7 @@ impl Engine {
         self.inner.store.write_anchor(horizon)
     }
 
-    /// Makes a promise horizon durable. Does nothing if a higher one is already recorded.
+    /// Durably stores a promise horizon: the time up to which this disk may promise ballots. Never lowers the stored horizon.
     ///
     /// # Errors
     /// `WritesClosed`, `Full`.
@@ -333,8 +339,8 @@ impl Engine {
         self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
     }
 
-    /// The free bytes as the writer, compaction or the probe last saw them. Links count as whole chunks, so the file system may
-    /// show more.
+    /// Returns the free bytes at the last check by the writer, compaction or the probe. A link (a chunk that shares another's
+    /// bytes) counts at full size, so the file system may show more.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.inner.store.unclaimed_bytes()
@@ -347,7 +353,7 @@ impl Engine {
         self.free_bytes()
     }
 
-    /// Clients' bodies are refused below this many free bytes.
+    /// Returns the size of the reserve. Clients' bodies are refused when fewer bytes than this are free.
     #[must_use]
     pub fn reserve_bytes(&self) -> u64 {
         self.inner.store.options.reserve_bytes
@@ -372,7 +378,7 @@ impl Engine {
         self.check_writes().is_ok()
     }
 
-    /// Statistics.
+    /// Returns the engine's current statistics.
     #[must_use]
     pub fn stats(&self) -> EngineStats {
         let store = &self.inner.store;
@@ -381,6 +387,7 @@ impl Engine {
         let index_doubt = store.index_doubt.lock().clone();
         let state = store.state.read();
         let totals = state.segments.totals();
+
         EngineStats {
             rows: state.counts.objects,
             parts: state.counts.parts,
@@ -417,8 +424,10 @@ impl Engine {
         done.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Builds one piece of the index's lists, which spare others a full scan. Needed if a release without lists wrote last, the
-    /// disk was full, or the index was copied. Returns whether there is more to do.
+    /// Rebuilds one piece of the index's secondary lists, which save background jobs from scanning the whole index. Returns
+    /// whether there is more to do.
+    ///
+    /// The lists need rebuilding after a release without lists has run, after the disk was full, and after the index was copied.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.
@@ -449,7 +458,7 @@ impl Engine {
                 .reclaimer
                 .run_once(max_bytes, &|| while inner.step() {})
             {
-                // A pin has overtaken the step, which goes on after it.
+                // A backup pinned the segments during this step. Compaction resumes when the pin ends.
                 Err(EngineError::Io { .. }) if is_pinned() => Ok(CompactReport::default()),
                 done => done,
             }
@@ -457,12 +466,12 @@ impl Engine {
         .await
     }
 
-    /// Makes compaction catch up now, rather than wait until the room is gone.
+    /// Makes compaction reclaim garbage now. While the amount of data is steady, it otherwise waits until space runs short.
     pub fn want_room(&self) {
         self.inner.reclaimer.want_room();
     }
 
-    /// Becomes `Some(why)` when the disk closes for writes.
+    /// Returns a channel whose value becomes `Some(reason)` when the disk closes for writes.
     #[must_use]
     pub fn watch_fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.store.gate.watch()
@@ -478,7 +487,7 @@ impl Engine {
         self.inner.queue.waits().await;
     }
 
-    /// Writes the last synced position, as an idle writer thread would. For a caller-driven engine.
+    /// Writes the last synced position to the anchor file, as an idle writer thread would. For an engine without threads.
     pub fn quiet(&self) {
         if let Some(writer) = &*self.inner.writer.lock() {
             writer.on_quiet();
@@ -507,7 +516,8 @@ impl Drop for Inner {
         self.checkpointer.stop();
         let is_responsive = self.store.watchdog.condition().reason().is_none();
         if !is_responsive && !self.store.options.is_driven_by_caller {
-            // Joining the threads or closing the index would hang too. The next start recovers as after a crash.
+            // The disk hangs, so joining the threads or closing the index would hang too. Leak the store instead. The next start
+            // recovers as after a crash.
             std::mem::forget(Arc::clone(&self.store));
             return;
         }

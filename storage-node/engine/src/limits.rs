@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 
-/// Compaction, the index's lists, counting and the probe.
+/// How many upkeep calls may run at once: compaction, rebuilding the index's lists, counting usage, and the probe.
 const UPKEEP_AT_ONCE: usize = 8;
 
 #[derive(Debug)]
@@ -21,7 +21,8 @@ pub(super) struct Limits {
     reads: Arc<Semaphore>,
     scans: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
-    /// Covers the lookups that have queued, and as many of those that cannot.
+    /// How many index reads may wait on other threads at once. This is twice the limit of `lookups`, to leave room for
+    /// synchronous callers, which cannot wait for a permit.
     offloaded_max: usize,
     upkeep: Arc<Semaphore>,
     pub(super) horizon: Arc<Semaphore>,
@@ -43,7 +44,7 @@ impl Limits {
 }
 
 impl Engine {
-    /// Runs a request's lookup in the index on this thread, once it is its turn.
+    /// Waits for a lookup permit, and then runs `look_up` on this thread.
     pub async fn look_up<T>(
         &self,
         look_up: impl FnOnce(&Self) -> Result<T, EngineError>,
@@ -88,8 +89,8 @@ impl Engine {
         }
     }
 
-    /// Like [`Engine::scanning`], for a scan of several disks. It gives up on a hung one, so that it does not keep this disk's
-    /// permit.
+    /// Like [`Engine::scanning`], for a scan that also reads other disks. The scan fails if one of them hangs, so that it does
+    /// not hold this disk's permit forever.
     pub async fn scanning_several<T: Send + 'static>(
         &self,
         scan: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
@@ -130,12 +131,13 @@ impl Engine {
         if let Ok(permit) = Arc::clone(limit).try_acquire_owned() {
             return Ok(permit);
         }
-        // Boxed: it is rare, and would make the future of every request larger.
+        // Box the wait: it is rare, and would otherwise make the future of every request larger.
         let queued = Box::pin(self.while_available(Arc::clone(limit).acquire_owned()));
         queued.await.map_err(refused)?.map_err(|_| stopped())
     }
 
-    /// Cancel safe: work that has started runs to completion, and its result is discarded.
+    /// Runs work on a blocking thread, which holds `permit` until it is done. Cancel safe: work that has started runs to
+    /// completion, and its result is discarded.
     #[allow(
         clippy::disallowed_methods,
         reason = "compaction waits for the engine's own threads, which no async thread may; a driven engine never comes here"

@@ -1,12 +1,13 @@
-//! Helps a rebuild to read the log in order: says where records are, and reads neighbours together.
+//! Helps a disk that copies from this one to read in log order, which saves seeks: locates records, and prefetches neighbouring
+//! ones together.
 
 use crate::segment::location::{BodyExtent, Position};
 use crate::{Engine, EngineError, StoredRow};
 use ringfort_wire::message::RecordName;
 
 impl Engine {
-    /// Sort keys that follow the log, for as many of the records as one time slice allows. Zero if only the index would be read,
-    /// and for a chunk whose segment is damaged or missing.
+    /// Returns a key for each record that sorts by its position in the log. Stops early if the time slice runs out. The key is
+    /// zero for a row without a body, an absent record, and a chunk whose segment is damaged or missing.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -19,6 +20,7 @@ impl Engine {
                 let segment = state.segments.get(&at.segment);
                 segment.is_some_and(|it| !it.has_rot && !it.is_to_be_left && at.offset < it.end)
             };
+
             for record in &records {
                 let at = match record {
                     RecordName::Chunk(id) => (inner.store.chunk(*id)?)
@@ -47,7 +49,7 @@ impl Engine {
         let mut bodies: Vec<BodyExtent> = bodies.collect();
         bodies.sort_by_key(|body| body.record.position);
         self.blocking(move |inner| {
-            // Reading through such a gap costs less than another request.
+            // Reading through a gap of up to this size costs less than a separate request.
             let gap_kib: u64 = if inner.store.disk.is_rotational() {
                 256
             } else {

@@ -1,5 +1,5 @@
-//! Looks up a register for a caller that decides under a lock. The index file is read first; under the lock, memory alone shows
-//! whether the row has changed.
+//! Looks up a row in two steps, so that a caller never waits for the disk while it holds a lock. [`Engine::find_row`] reads the
+//! index file before the lock is taken. Under the lock, [`Engine::row_now`] checks in memory whether the row has changed since.
 //!
 //! Changes after a lookup stay in memory until a checkpoint writes them to the file, so the row that was found is valid until a
 //! checkpoint finishes.
@@ -11,16 +11,16 @@ use super::store::RowSource;
 use super::types::{EngineError, StoredRow};
 use ringfort_types::id::RowKey;
 
-/// A register as it was at one moment.
+/// The result of [`Engine::find_row`], which may have become outdated since.
 #[derive(Clone, Debug)]
 pub struct FoundRow {
     at: (RowTable, Vec<u8>),
     row: Option<StoredRow>,
-    /// How many checkpoints had finished by then.
+    /// How many checkpoints had finished at the time of the lookup.
     checkpoints: u64,
 }
 
-/// A register as it is now.
+/// The result of [`Engine::row_now`].
 #[derive(Clone, Debug)]
 pub enum RowLookup {
     /// The current row, or `None` if nothing is stored.
@@ -30,13 +30,15 @@ pub enum RowLookup {
 }
 
 impl Engine {
-    /// What is stored for a register, for [`Engine::row_now`]. May wait for the disk.
+    /// Looks up a register's row, which may mean waiting for the disk. Pass the result to [`Engine::row_now`] to get the current
+    /// row.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
         let (store, at) = (&self.inner.store, index_key(key));
-        // Count before reading the file: a concurrent checkpoint can then only make the row look too old, never too new.
+        // Read the number of checkpoints before the file. A concurrent checkpoint can then cause a needless second lookup, but
+        // cannot make a stale row look current.
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             RowSource::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
@@ -55,7 +57,7 @@ impl Engine {
         })
     }
 
-    /// What is stored for a register now, from memory alone.
+    /// Returns the current state of a row that was `found` earlier, without reading the disk.
     #[must_use]
     pub fn row_now(&self, found: &FoundRow) -> RowLookup {
         let (seen, checkpoints) = self.inner.store.row_in_memory(&found.at);

@@ -48,16 +48,18 @@ impl Engine {
         if Self::exists(&*disk)? {
             return Err(in_use("a disk"));
         }
+
         let cannot = || io_failure("create a new disk");
         let names = disk.list().map_err(cannot())?;
         if let Some(name) = names.iter().find(|name| !is_creation_file(name)) {
             return Err(in_use(name));
         }
         for name in names {
-            // `exists` has checked that it holds no data.
+            // These are leftovers of an interrupted creation. `exists` has checked that they hold no data.
             disk.remove(&name).map_err(cannot())?;
         }
         disk.sync_directory().map_err(cannot())?;
+
         let least = HEADER_LEN;
         let first = SegmentFile::create(&*disk, (disk_id, cluster), (FIRST, 1, 0), least)
             .map_err(cannot())?;
@@ -69,6 +71,7 @@ impl Engine {
             synced: first.begin(),
         };
         Anchor::create(&*disk, facts).map_err(cannot())?;
+
         Self::open(disk, options).map(|(engine, _)| engine)
     }
 
@@ -83,6 +86,7 @@ impl Engine {
         let is_of_a_disk = |name: &String| {
             is_creation_file(name) || segment_number(name).is_some() || name == INDEX_NAME
         };
+
         if !names.iter().any(is_of_a_disk) {
             return Ok(false);
         }
@@ -94,6 +98,7 @@ impl Engine {
         {
             return Ok(true);
         }
+
         if names.iter().any(|name| *name == segment_name(FIRST)) {
             // The anchor is created last. Without one, a non-empty segment means that a disk has lost its anchor.
             let ids = (DiskId::default(), ClusterId::default());
@@ -106,13 +111,14 @@ impl Engine {
         Ok(false)
     }
 
-    /// The id of the disk in a folder, without opening it. `None` if there is no disk or its id is unreadable. Blocks.
+    /// Returns the id of the disk in a folder, without opening it. Returns `None` if there is no disk or its id is unreadable.
+    /// Blocks.
     pub fn id_in(disk: &dyn Disk) -> Option<DiskId> {
         let anchor = Anchor::open(disk).ok().flatten();
         anchor.map(|anchor| anchor.facts.disk_id)
     }
 
-    /// The disk and cluster ids in a folder's anchor. `None` if the anchor is missing or corrupt. Blocks.
+    /// Returns the disk and cluster ids in a folder's anchor. Returns `None` if the anchor is missing or corrupt. Blocks.
     ///
     /// # Errors
     /// `Io` if a system call fails.
@@ -154,12 +160,14 @@ impl Engine {
             index_folder: options.index_folder.clone().map(watched),
             ..options.clone()
         };
+
         if rebuild.is_none() && options.index_folder.is_none() && Self::is_index_moved(&*disk)? {
             return Err(EngineError::Io {
                 what: "open it".to_owned(),
                 message: "its index has moved: it needs its --index-dir".to_owned(),
             });
         }
+
         match recovery::open(&disk, watchdog, options, rebuild) {
             Err(EngineError::Full) => Err(EngineError::Io {
                 what: "open it".to_owned(),
@@ -197,7 +205,7 @@ impl Engine {
             report,
         } = opened;
         let options = store.options.clone();
-        // Recovery has made it durable in both slots, and raised it no further.
+        // Recovery has written the horizon to both slots of the anchor without raising it, so this is the value that it found.
         let horizon_found = store.anchor.lock().facts.horizon;
         let room = usize::try_from(options.queue_bytes).unwrap_or(Semaphore::MAX_PERMITS);
         let reclaimer = Compactor::new(
@@ -207,6 +215,7 @@ impl Engine {
         );
         // The replay may have left enough changes for a checkpoint.
         checkpointer.note_appended(0);
+
         let inner = Inner {
             queue,
             reclaimer,
@@ -221,6 +230,7 @@ impl Engine {
             checkpointer: Arc::clone(&checkpointer),
             store,
         };
+
         if options.is_driven_by_caller {
             *inner.writer.lock() = Some(writer);
         } else {
@@ -235,6 +245,7 @@ impl Engine {
             let check = spawn("engine-index", Box::new(move || checkpointer.run()))?;
             inner.threads.lock().push(check);
         }
+
         let engine = Self {
             inner: Arc::new(inner),
         };

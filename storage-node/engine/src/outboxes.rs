@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 impl Engine {
-    /// The first keys from `from` on that may have an outbox, in order. Fewer than `limit` means that there are no more. A key whose
-    /// outbox was emptied since the last checkpoint may be among them. Blocks.
+    /// Returns up to `limit` keys that may have unpublished events, in order, starting at `from`. A shorter result means that
+    /// there are no more. It may include keys whose events were published since the last checkpoint. Blocks.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -22,6 +22,7 @@ impl Engine {
         let store = &self.inner.store;
         let from = from.map(|(bucket, key)| object_key(bucket, key));
         let range = (from.as_ref().map(Vec::as_slice), Bound::Unbounded);
+
         let keys = store.reading(|| {
             // One lock covers the memory and the snapshot, so that a checkpoint in between hides nothing.
             let (mut keys, snapshot) = {
@@ -37,6 +38,7 @@ impl Engine {
             keys.extend(listed.into_iter().map(|(key, _)| key));
             Ok(keys)
         })?;
+
         let decode = |key: Vec<u8>| {
             row_key(RowTable::Objects, &key)
                 .ok_or_else(|| store.doubt(doubt("a row's key is not valid")))

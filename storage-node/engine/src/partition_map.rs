@@ -24,7 +24,8 @@ impl Hasher for InOrder {
         self.0 = self.0.rotate_left(8) ^ u64::from(number);
     }
 
-    /// The table takes the slot from the low bits, and tells the entries of neighbouring slots apart by the high ones.
+    /// Repeats the number's low bits in the top seven bits. The hash table picks a slot by the low bits, and uses the top bits to
+    /// tell neighbouring entries apart.
     fn finish(&self) -> u64 {
         self.0 ^ (self.0 << 57)
     }

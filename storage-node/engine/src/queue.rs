@@ -1,6 +1,7 @@
 //! The log's write queue: mutations in submission order, and compaction's copies.
 //!
-//! Only rows change places, and only with large chunks. An epoch or a generation must follow all that was admitted before it.
+//! The only exception to that order is that rows may overtake large chunks. Nothing else may move, because a new epoch or
+//! generation must reach the log after every write that was admitted before it.
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
@@ -14,13 +15,14 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// Rows may pass a chunk of this size.
+/// A chunk of at least this size counts as large. Rows may overtake large chunks in the queue.
 const LARGE_CHUNK_BYTES: u64 = 256 << 10;
-/// How many bytes of rows may pass before the next large chunk is written.
+/// How many bytes of rows may overtake large chunks before the next large chunk gets its turn.
 const PASSING_BYTES_MAX: u64 = 1 << 20;
-/// An upload's next chunk is awaited for this long. At 1 Gbit/s, one takes 36 ms.
+/// How long the writer waits for an upload's next chunk. At 1 Gbit/s, a chunk takes 36 ms to arrive.
 const NEXT_CHUNK_WITHIN: Duration = Duration::from_millis(60);
-/// Rows wait for each other for at most one turn of a platter, and only while they take less than that to write.
+/// The longest time that queued rows wait for more rows to share their sync: about one rotation of a spinning disk. They stop
+/// waiting at [`WAITING_ROWS_BYTES_MAX`], which takes about as long to write.
 const NEXT_ROWS_WITHIN: Duration = Duration::from_millis(8);
 const WAITING_ROWS_BYTES_MAX: u64 = 1 << 20;
 
@@ -32,7 +34,7 @@ pub struct QueuedRecord {
     pub second: Bytes,
     pub(crate) origin: RecordSource,
     pub caching: CachePolicy,
-    /// `None` if nobody waits for this item.
+    /// Receives the outcome of the write. Is `None` if nobody waits for it.
     pub done: Option<oneshot::Sender<Result<(), EngineError>>>,
 }
 
@@ -41,11 +43,11 @@ pub struct QueuedRecord {
 pub(crate) enum RecordSource {
     /// A new record, which gets the next sequence number.
     Submitted,
-    /// A new link. The writer points it at the bytes of this chunk.
+    /// A new link. The writer points it at the bytes of the chunk `source`.
     Linked { source: ChunkId },
     /// Compaction copies the record at `from` forward, if it is still live.
     Copied { sequence: u64, from: Location },
-    /// Recovery appends it again.
+    /// A record from the end of the log that may not be durable, and that recovery therefore appends again.
     Recovered { sequence: u64 },
 }
 
@@ -79,14 +81,17 @@ struct QueueState {
     has_moved: bool,
     passed_bytes: u64,
     next_chunk_by: Option<Instant>,
-    /// How many rows are queued once the last commit's clients have all returned.
+    /// The length that the queue will have once every client of the last commit has sent its next row.
     rows_expected: usize,
     rows_expected_by: Option<Instant>,
 }
 
 impl QueueState {
-    /// How much longer the queued records should wait to share a sync with more of their kind: rows with those of the last
-    /// commit's clients, or large chunks with the rest of their uploads. Any other record ends the wait.
+    /// Returns how much longer the writer should wait so that more records can share the next sync, or `None` if it should commit
+    /// now.
+    ///
+    /// Queued rows wait for the next rows of the last commit's clients. Queued large chunks wait for the rest of their uploads. A
+    /// record of any other kind ends the wait.
     fn patience(&self, stream: Option<(u64, Instant)>, now: Instant) -> Option<Duration> {
         let has_only = |kind: fn(&QueuedRecord) -> bool| self.submitted.iter().all(kind);
         let lacks_rows = self.submitted.len() < self.rows_expected;
@@ -144,11 +149,12 @@ impl WriteQueue {
         self.push_all([item]);
     }
 
-    /// Queues a submitted item without waking the writer thread. `None` if an earlier item is waiting: its wake-up covers both.
+    /// Queues a submitted item, and returns a guard that wakes the writer thread when dropped. Returns `None` if the wake-up for
+    /// an earlier item covers this one too.
     pub(crate) fn push_deferred(self: &Arc<Self>, item: QueuedRecord) -> Option<DeferredWakeup> {
         let mut waiting = self.waiting.lock();
         waiting.bytes += item.payload_len();
-        // Large chunks may be waiting for more of their kind.
+        // If only large chunks are queued, the writer may be waiting for more chunks, and must be woken for this row.
         let is_first = waiting.submitted.iter().all(QueuedRecord::is_large_chunk);
         waiting.submit(item);
         let is_last = waiting.submitted.len() == waiting.rows_expected;
@@ -179,8 +185,10 @@ impl WriteQueue {
         }
     }
 
-    /// The next item, if `fits` accepts it. All copies come first: they are checked against what is applied, so nothing that
-    /// could supersede them may precede them in their commit.
+    /// Removes and returns the next item, if `fits` accepts it.
+    ///
+    /// Compaction's copies come first. The writer checks a copy against the index, which shows only earlier commits. So a write
+    /// that could supersede the copy must not precede it within one commit.
     pub(crate) fn pop_if(&self, fits: impl FnOnce(&QueuedRecord) -> bool) -> Option<QueuedRecord> {
         let mut waiting = self.waiting.lock();
         let from_copies = !waiting.copies.is_empty();
@@ -201,8 +209,8 @@ impl WriteQueue {
         Some(item)
     }
 
-    /// Waits for work, at most `quiet_after` if given, and then for more that is expected. Large chunks wait only with a
-    /// `stream`: how many bytes fill their commit, and when it is due.
+    /// Blocks until there is work, the queue stops, or `quiet_after` passes without work. If more records are expected, it also
+    /// waits briefly for those. Large chunks wait for more only if `stream` is set.
     pub fn wait(&self, quiet_after: Option<Duration>, stream: Option<(u64, Instant)>) -> Wakeup {
         let mut waiting = self.waiting.lock();
         loop {
@@ -215,6 +223,7 @@ impl WriteQueue {
             if waiting.is_stopping {
                 return Wakeup::Stop;
             }
+
             match quiet_after {
                 None => self.wake.wait(&mut waiting),
                 Some(after) => {
@@ -235,7 +244,8 @@ impl WriteQueue {
         self.waiting.lock().next_chunk_by = Some(Instant::now() + NEXT_CHUNK_WITHIN);
     }
 
-    /// Call it before a commit that `took` so long acknowledges `count` rows.
+    /// Notes that `count` clients will probably send another row soon. Call this just before a commit acknowledges their rows.
+    /// The writer waits for them no longer than that commit `took`.
     pub(crate) fn expect_rows(&self, count: usize, took: Duration) {
         let mut waiting = self.waiting.lock();
         waiting.rows_expected = waiting.submitted.len() + count;
@@ -291,7 +301,7 @@ mod tests {
         chunk
     }
 
-    /// In which commit each mutation becomes durable, if one group of them arrives before each commit.
+    /// Submits one group of mutations before each commit. Returns the number of the commit that made each mutation durable.
     fn commits_of(groups: Vec<Vec<Mutation>>) -> Vec<usize> {
         let options = EngineOptions {
             is_driven_by_caller: true,

@@ -29,7 +29,7 @@ pub struct ListedRow {
 }
 
 impl Engine {
-    /// What is stored for a register: durable state only. From memory or the index file, without reading segments.
+    /// Returns a register's durable row, if any. Reads only memory and the index file, never a segment.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -40,7 +40,7 @@ impl Engine {
         Ok(found.map(|(row, segment)| stored(row, segment)))
     }
 
-    /// A row's inline body, its checksums verified.
+    /// Reads a row's inline body, and verifies its checksums.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -69,7 +69,7 @@ impl Engine {
         .await
     }
 
-    /// A bucket's object registers, in byte order of their keys. Excludes parts.
+    /// Returns a bucket's object registers, in byte order of their keys. Excludes parts.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -109,12 +109,14 @@ impl Engine {
             Some(to) => Bound::Excluded(object_key(bucket, to)),
             None => following(bucket.0.to_vec()),
         };
+
         let store = &self.inner.store;
         let which = match is_sparse {
             true => RowFilter::MaybeUploads,
             false => RowFilter::All(RowTable::Objects),
         };
         let rows = store.rows_of(which, from, to, limit)?;
+
         let listed = rows.into_iter().map(|(bytes, row)| {
             let key =
                 into_object(bytes).ok_or_else(|| store.doubt(doubt("a row's key is not valid")))?;
@@ -127,7 +129,7 @@ impl Engine {
         listed.collect()
     }
 
-    /// One upload's part registers above `after_number`, ordered by number.
+    /// Returns one upload's part registers above `after_number`, ordered by number.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -158,6 +160,7 @@ impl Engine {
             .inner
             .store
             .rows(table, from.clone(), to.clone(), limit)?;
+
         let mut found = Vec::with_capacity(rows.len());
         for (bytes, row) in rows {
             let Some(key) = row_key(table, &bytes) else {
@@ -196,12 +199,13 @@ impl Engine {
         Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
     }
 
-    /// The ids of the pieces that are stored here of a pool's chunk. Any other chunk has only its own id, which is not looked up.
+    /// Returns the ids of the pieces (fragments or a whole copy) that this disk holds of an erasure-coded chunk. For any other
+    /// chunk, returns its own id without checking that it is stored here.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn pieces_of(&self, chunk: ChunkId) -> Result<Vec<ChunkId>, EngineError> {
-        /// A disk rarely holds more of a chunk than its fragment and a whole copy.
+        /// How many ids to read at once. A disk rarely holds more than two pieces of a chunk: one fragment and a whole copy.
         const PAGE: usize = 3;
         let Some(id) = PieceId::parse(chunk.0) else {
             return Ok(vec![chunk]);
@@ -220,8 +224,8 @@ impl Engine {
         }
     }
 
-    /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the
-    /// chunk is not here.
+    /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. Returns `None` if
+    /// the chunk is not here.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -245,7 +249,8 @@ impl Engine {
         .await
     }
 
-    /// Like [`Self::chunk`], but leaves verification to whoever decrypts the bytes. `None` also if the chunk is not sealed.
+    /// Like [`Self::chunk`], but skips the checksums, because decryption will verify the bytes. Also returns `None` if the chunk
+    /// is not encrypted.
     ///
     /// # Errors
     /// `Corrupt` if the record's head does not read back.
@@ -274,7 +279,7 @@ impl Engine {
         Ok(read.await?.flatten())
     }
 
-    /// A chunk's metadata. `None` if the chunk is not here.
+    /// Returns a chunk's metadata. Returns `None` if the chunk is not here.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -305,16 +310,18 @@ impl Engine {
 }
 
 impl Inner {
-    /// Queues a range of a chunk as a whole. Read-ahead would ask piece by piece, and the arm would serve others in between.
+    /// Asks a spinning disk for a whole range of a chunk at once. The kernel's read-ahead would ask piece by piece, and the disk
+    /// would seek to other requests in between.
     fn prefetch(&self, segment: &SegmentFile, chunk: &ChunkEntry, range: &Range<u32>) {
-        /// Up to here, reading on from the record's head costs less than a second seek.
+        /// If the range starts within this many bytes of the record's head, reading through from the head costs less than a
+        /// second seek.
         const NEAR_HEAD_BYTES: u32 = 512 << 10;
         if self.store.does_seek() {
             let at = &chunk.location;
             let end = at.record_len() - u64::from(at.payload_len.saturating_sub(range.end));
             let skip = u64::from(range.start) * u64::from(range.start > NEAR_HEAD_BYTES);
             let (from, len) = (at.position.offset + skip, end.saturating_sub(skip));
-            // Held meanwhile, so that the disk gets one range after the other.
+            // Hold the lock during the prefetch, so that the requests of different ranges do not interleave.
             let mut reached = self.prefetched_to.lock();
             let gap = bridge(&mut reached, (segment.number, from), len);
             segment.file.prefetch(from - gap, len + gap);
@@ -338,8 +345,11 @@ impl Inner {
     }
 }
 
-/// How much to read before a long range, to continue from the segment and offset `reached`. Neighbouring fragments often arrive in
-/// the wrong order, and reading through one costs about as much as seeking past it.
+/// Returns how many extra bytes to read before a long range, so that the read continues where the last one ended. `reached` is
+/// the segment and offset of that end, and is updated.
+///
+/// Requests for neighbouring fragments often arrive out of order, and reading through a fragment costs about as much as seeking
+/// past it.
 fn bridge(reached: &mut (u64, u64), (segment, from): (u64, u64), len: u64) -> u64 {
     const GAP_BYTES_MAX: u64 = 2100 << 10;
     if len < GAP_BYTES_MAX / 4 {
@@ -353,7 +363,7 @@ fn bridge(reached: &mut (u64, u64), (segment, from): (u64, u64), len: u64) -> u6
         .unwrap_or(0)
 }
 
-/// If the segment is missing, the row still exists but its body is unreadable.
+/// Converts an index entry to a [`StoredRow`]. If the segment is missing, the row still exists but its body is unreadable.
 pub(super) fn stored(row: RowEntry, segment: Option<Arc<SegmentFile>>) -> StoredRow {
     let skip = u32::try_from(row.state.len()).unwrap_or(u32::MAX);
     let body = if row.location.payload_len > skip {
@@ -417,7 +427,7 @@ mod tests {
         assert_eq!(bridge(&mut reached, (2, 7 << 20), 64 << 10), 0);
     }
 
-    /// Whatever took the file, and whatever the index says: who reads is told that the bytes are not here.
+    /// If the index points into a segment that is gone, a read must report corruption instead of retrying forever.
     #[test]
     fn what_lies_in_a_segment_that_is_gone_is_not_waited_for() {
         let options = EngineOptions {
@@ -427,6 +437,7 @@ mod tests {
         };
         let disk = Arc::new(SimulatedDisk::new(1));
         let engine = Engine::create(disk, DiskId([1; 16]), ClusterId([2; 16]), options).unwrap();
+
         let bucket = BucketId([7; 16]);
         let object = ObjectKey::parse("k").unwrap();
         let key = RowKey::object(bucket, object.clone());
@@ -463,6 +474,7 @@ mod tests {
             while engine.step() {}
             commit.now().unwrap().unwrap();
         }
+
         engine.inner.store.state.write().segments = Default::default();
         let row = engine.row(&key).unwrap().unwrap();
         assert_eq!(row.state, b"state"[..]);

@@ -40,18 +40,20 @@ use tokio::sync::oneshot;
 
 /// If removals exceed this percentage of the log, the oldest segment is compacted so that they can be dropped.
 const REMOVALS_PERCENT: u64 = 5;
-/// Bytes of copies in flight.
+/// How many bytes of copies compaction queues before it waits for the writer.
 const COPY_AT_ONCE: u64 = 4 << 20;
-/// Copies in flight. A small record takes several times its size in memory, and clients' writes wait behind all of them.
+/// How many copies compaction queues before it waits for the writer. A small record takes several times its size in memory, and
+/// clients' writes wait behind all queued copies.
 const COPIES_AT_ONCE_MAX: usize = 1_024;
 /// How many emptied segments may wait for one checkpoint.
 const EMPTIED_MAX: u64 = 8;
 
-/// Where the last step ended.
+/// The point at which the next step of compaction resumes.
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
-    /// The last link into the segment that was handled, until all are. They come before any other work.
+    /// The last link into the segment that has been handled, or `None` once all have been. Links are handled before `work`
+    /// begins.
     links: Option<LinkKey>,
     work: CompactionStage,
 }
@@ -59,11 +61,12 @@ struct Cursor {
 /// The stages that a segment goes through before it is deleted.
 #[derive(Clone, Copy, Debug)]
 enum CompactionStage {
-    /// Copy its live records forward, starting at this offset.
+    /// Copy the segment's live records to the end of the log, starting at this offset.
     Copy(u64),
-    /// Repeat the removals that it may have held, scanning older segments from this position.
+    /// The segment has unreadable bytes, which may have been removals. Scan older segments from this position, and write those
+    /// removals again.
     Remove(Position),
-    /// Only its file remains to be removed.
+    /// Delete the segment's file.
     Unlink,
 }
 
@@ -75,13 +78,15 @@ pub(crate) struct Compactor {
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
     level: Mutex<LiveLevel>,
-    /// The segments that only have to be unlinked, each with the last checkpoint that began before it was empty.
+    /// The emptied segments that wait to be deleted. Each maps to the number of the last checkpoint that began before it was
+    /// empty, and needs a later checkpoint.
     emptied: Mutex<BTreeMap<u64, u64>>,
-    /// Unlinked segments, until their readers have gone. The last handle frees the blocks, which is too slow for a request.
+    /// Deleted segments, kept open until their readers have finished. Closing the last handle frees the file's blocks, which is
+    /// slow, so compaction does that rather than a request.
     unlinked: Mutex<Vec<Arc<SegmentFile>>>,
 }
 
-/// Copies in flight.
+/// A batch of copies for the writer, and the channels that report their outcomes.
 #[derive(Default)]
 struct InFlight {
     items: Vec<QueuedRecord>,
@@ -96,21 +101,23 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
     Garbage { percent, bytes }
 }
 
-/// Whether a segment's garbage is only padding, which its copy in a segment of `new_bytes` would have again.
+/// Whether compacting a segment would gain nothing, because its garbage is only padding that a copy would have too. `new_bytes`
+/// is the size of new segments.
 fn is_only_padded(state: &State, segment: &SegmentState, new_bytes: u64) -> bool {
-    // Copies take no new sequence numbers. So while nothing changes, no record is copied over and over.
+    // Copies keep their sequence numbers, so this segment holds only copies and nothing has changed since. Skipping it keeps an
+    // idle disk from copying the same records forever.
     let is_fresh_copy = segment.file.first_sequence >= state.next_sequence;
     let stays_tiny = new_bytes < 4 * HEADER_LEN && garbage_of(segment).bytes < 4 * COMMIT_ALIGN;
     segment.live_bytes > 0 && (is_fresh_copy || stays_tiny)
 }
 
-/// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
-/// until the accumulated removals are gone.
+/// Returns the oldest segment if records of removals take up too much of the log. A removal can be dropped only when all older
+/// segments are gone, so compaction works through the segments from the oldest until enough removals are dropped.
 fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
     let closed = || state.segments.values().filter(|segment| segment.is_closed);
     let removals: u64 = closed().map(|segment| segment.removal_bytes).sum();
     let written: u64 = closed().map(|segment| segment.end).sum();
-    // Less than a segment's worth of removals does not justify it, however small the log.
+    // However small the log, less than one segment's worth of removals does not justify the copying.
     let most = (written / 100 * REMOVALS_PERCENT).max(options.segment_bytes);
     let (number, oldest) = state.segments.first_key_value()?;
     let is_free = oldest.is_closed && !oldest.is_damaged;
@@ -155,19 +162,21 @@ impl Compactor {
         let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
         self.free_unlinked();
-        // The writer's thread has no account.
+        // Charge the copies to compaction's share of disk time here, because the writer thread's calls are charged to nobody.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
         if copied > 0 && self.store.does_seek() {
             let took = now(&*self.store.disk) - began;
             self.store.watchdog.budget.charge(copied, took);
         }
         if matches!(done, Err(EngineError::Full)) {
-            // Choose again. What was copied is no longer live here, and another segment may have less left to copy.
+            // Out of space: choose a segment afresh next time, because another may have less left to copy. The copies made so far
+            // are not repeated.
             *cursor = None;
         }
         let was_idle = done.as_ref().is_ok_and(|report| report.segment.is_none());
         if cursor.is_none() && !was_idle {
-            // The next step begins a segment anew, so it finds the links that are made until then.
+            // Allow links into the segment again. The next step starts its segment from the beginning, so it finds any links made
+            // until then.
             *self.store.compacting.lock() = None;
         }
         done
@@ -191,14 +200,16 @@ impl Compactor {
             *cursor = None;
             return Ok(report);
         };
-        // Liveness is judged by the index file, so the whole victim must be below the checkpoint.
+
+        // The index file decides which records are live, so the last checkpoint must cover the whole segment.
         if self.checkpointer.reached().segment <= at.segment {
             self.checkpointer.run_one()?;
         }
         if self.checkpointer.reached().segment <= at.segment {
-            // The writer has only just closed it, and has not moved on yet.
+            // The writer has only just closed this segment, and has not begun the next one yet. Try again later.
             return Ok(report);
         }
+
         *self.store.compacting.lock() = Some(at.segment);
         if let Some(after) = at.links {
             at.links = self.copy_links(&segment, after, max_bytes, drive, &mut report)?;
@@ -218,6 +229,7 @@ impl Compactor {
                 .map(CompactionStage::Remove),
             CompactionStage::Unlink => None,
         };
+
         match next {
             Some(work) => {
                 *cursor = Some(Cursor { work, ..at });
@@ -259,7 +271,8 @@ impl Compactor {
         }))
     }
 
-    /// Another segment that can share the checkpoint of the emptied ones, unless their space is needed.
+    /// Chooses another segment to compact before the emptied ones are deleted, so that one checkpoint serves them all. Returns
+    /// `None` if too many are waiting already, or their space is needed now.
     fn choose_before_checkpoint(&self) -> Option<Cursor> {
         let (options, free) = (&self.store.options, self.store.unclaimed_bytes());
         let room = free.saturating_sub(options.reserve_bytes.saturating_mul(2));
@@ -268,17 +281,19 @@ impl Compactor {
         can_wait.then(|| self.choose())?
     }
 
-    /// Returns whether the index file knows that the segment is empty.
+    /// Marks a segment as emptied. Returns whether a checkpoint has recorded that, so that its file may be deleted.
     fn note_emptied(&self, number: u64) -> bool {
         let mut state = self.store.state.write();
-        // Its removals are copied or obsolete, so from the next checkpoint on the file is not reported as missing.
+        // The segment's removals have been copied or are obsolete. Once a checkpoint stores zero live bytes, a start no longer
+        // reports the file as missing.
         state.segments.change(number, |it| it.live_bytes = 0);
         let mut emptied = self.emptied.lock();
         *emptied.entry(number).or_insert(state.stamp.number) < state.stored_stamp.number
     }
 
-    /// The segment with the most garbage, if it has enough; otherwise the oldest, if it keeps too many removals alive. Skips
-    /// segments whose live data does not fit: copying would use the last free space and reclaim nothing.
+    /// Chooses the segment with the most garbage, if that is enough to be worth it. Otherwise chooses the oldest segment, if it
+    /// keeps too many removals alive. Skips segments whose live data does not fit on the disk: copying would use the last free
+    /// space and reclaim nothing.
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
@@ -288,11 +303,13 @@ impl Compactor {
         let fits =
             |it: &SegmentState| it.live_bytes <= room && !emptied.contains_key(&it.file.number);
         let new_bytes = options.segment_bytes_max(free).min(free / 8);
+
         let totals = state.segments.totals();
         let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
         let mut level = self.level.lock();
         let is_steady = level.is_near(totals.live_bytes);
         let threshold = GarbageThreshold::new(claimed, unclaimed, options.reserve_bytes, is_steady);
+
         let most = state
             .segments
             .iter()
@@ -308,6 +325,7 @@ impl Compactor {
         if most.is_none() && !is_steady {
             *level = LiveLevel(totals.live_bytes);
         }
+
         let oldest = || oldest_for_removals(&state, options);
         let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
         Some(Cursor {
@@ -323,7 +341,7 @@ impl Compactor {
         segment.is_some_and(|segment| segment.is_to_be_left)
     }
 
-    /// Copies from `offset` on. Returns where it stopped, or `None` at the end of the segment.
+    /// Copies the segment's live records from `offset` on. Returns where it stopped, or `None` at the end of the segment.
     fn copy(
         &self,
         segment: &SegmentFile,
@@ -346,6 +364,7 @@ impl Compactor {
                     continue;
                 }
             };
+
             if !self.counts(&record)? {
                 continue;
             }
@@ -353,6 +372,7 @@ impl Compactor {
                 in_flight.wait(&self.queue, drive)?;
                 return Ok(Some(record.location.position.offset));
             }
+
             match read_whole(segment, &record.location) {
                 Ok(payload) => {
                     let (entry, sequence) = (record.entry.clone(), record.head.sequence);
@@ -367,6 +387,7 @@ impl Compactor {
                 in_flight.wait(&self.queue, drive)?;
             }
         }
+
         in_flight.wait(&self.queue, drive)?;
         // Any live record that the scan missed is in an unreadable range. Records repaired in the meantime now live elsewhere.
         report.rot = self.live_records_left(segment.number)?;
@@ -384,14 +405,15 @@ impl Compactor {
         let Some(segment) = segment else {
             return Ok(Vec::new());
         };
-        // Copied removals still count towards this segment; copied rows, chunks and facts do not.
+        // Copying a row, chunk or fact lowers the segment's live bytes, but copying a removal does not. So if only removals are
+        // still counted, everything has been copied.
         if !segment.is_to_be_left && segment.live_bytes <= segment.removal_bytes {
             return Ok(Vec::new());
         }
         let in_it = |location: &Location| location.position.segment == number;
         let left = live_records(&self.store, &in_it)?;
         if left.is_empty() {
-            // What the scan missed was not a row, chunk or fact.
+            // The bytes that the scan missed held no live row, chunk or fact, so they may have been removals.
             self.suspect(number);
         }
         Ok(left.iter().map(LiveRecord::as_rot).collect())
@@ -438,12 +460,13 @@ impl Compactor {
             .len()
             .map_err(io_failure("measure a segment"))?;
         let _unpinned = self.store.pin.exclude()?;
-        // For readers that have already looked up a record in this segment.
+        // Keep the file open for readers that have already looked up a record in this segment.
         let stays_open = segment.file.stay_open();
         stays_open.map_err(io_failure("keep a segment open"))?;
         let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
         removed.map_err(io_failure("unlink a segment"))?;
-        // Only now: as long as a rebuild could find the file, removals of its records must stay live.
+        // Forget the segment only after its deletion is durable. While a rebuild could still find the file, the removals of its
+        // records must stay live.
         self.store.state.write().segments.remove(segment.number);
         self.emptied.lock().remove(&segment.number);
         self.unlinked.lock().push(Arc::clone(segment));
@@ -455,7 +478,7 @@ impl Compactor {
 fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
     match disk.remove(name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        // An earlier attempt may have removed it, and failed at the sync.
+        // Sync even if the file is already gone: an earlier attempt may have removed it and then failed to sync.
         _ => disk.sync_directory(),
     }
 }
@@ -484,7 +507,8 @@ impl InFlight {
         });
     }
 
-    /// Writes all items in large commits, because the padding after small ones would be new garbage.
+    /// Hands all copies to the writer, and waits for them. They are queued together to get large commits, because the padding
+    /// after small commits would be new garbage.
     fn wait(&mut self, queue: &WriteQueue, drive: &dyn Fn()) -> Result<(), EngineError> {
         queue.push_all(self.items.drain(..));
         drive();

@@ -79,11 +79,13 @@ pub(crate) fn open(
     if names.iter().any(|name| name == DOUBT_NAME) {
         rebuild.get_or_insert_with(|| "an earlier run noted that it may be damaged".to_owned());
     }
+
     let is_first = rebuild.is_none();
     let missing = match is_first {
         true => Vec::new(),
         false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
     };
+
     let names = disk.list().map_err(io_failure("list the data folder"))?;
     let reopen = |doubt: String| {
         tracing::warn!(doubt, "rebuilding the index from the segments");
@@ -115,16 +117,17 @@ struct Recovery {
     is_rebuild: bool,
     /// Segments that the index lists but whose files are missing.
     missing: Vec<(u64, SegmentEntry)>,
-    /// Which of the corrupt records were later removed.
+    /// Tracks which corrupt records were later removed, and therefore need no repair.
     removals: Removals,
-    /// Keys that a rebuild must decide again.
+    /// The keys for which replaying in log order may pick the wrong row. A rebuild revisits them at the end.
     contested: ContestedKeys,
-    /// Whether this disk's identity ends in every partition.
+    /// Whether this disk gives up its identity, and so its vote, in every partition.
     gives_up_all: bool,
-    /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
-    /// next start skip the damage without noticing it.
+    /// Whether recovery has found something corrupt or missing. The consequences are recorded only at the end of recovery, so no
+    /// checkpoint may be written before then: the next start would skip the damage without noticing it.
     has_evidence: bool,
-    /// The inventory is empty; or it lists missing segments, and must do so until their loss is recorded.
+    /// Whether the inventory (the disk's list of needed segments) must be rewritten at the end of recovery, because it is empty
+    /// or lists missing segments. Missing segments must stay listed until their loss is recorded.
     is_inventory_outdated: bool,
     report: RecoveryReport,
 }
@@ -154,10 +157,12 @@ impl Recovery {
                 .map(|(_, segment)| Arc::clone(&segment.file))
                 .collect()
         };
+
         let survey = self.survey(&segments)?;
         let cut = self.judge(&segments, &survey)?;
         *self.store.synced.lock() = survey.known;
         self.close_segments(&segments, &survey, cut)?;
+
         let tail = self.replay(&segments, &survey, cut)?;
         self.name_rot(&survey)?;
         let mut facts = self.name_missing()?;
@@ -165,6 +170,7 @@ impl Recovery {
             self.name_all_partitions();
         }
         facts.extend(self.identities_ended());
+
         let mut writer = Writer::new(
             Arc::clone(&self.store),
             Arc::clone(&self.queue),
@@ -172,6 +178,7 @@ impl Recovery {
         );
         self.settle(&tail, facts, &mut writer)?;
         self.name_rotten_links(&survey)?;
+
         let horizon = self.store.anchor.lock().facts.horizon;
         self.store.write_anchor(horizon)?;
         if self.is_inventory_outdated {
@@ -191,10 +198,11 @@ impl Recovery {
         survey: &LogSummary,
         cut: Option<Position>,
     ) -> Result<(), EngineError> {
-        // A killed process may have left files whose names are not durable yet. The next segment refers to its predecessor, and
-        // must not outlive it.
+        // A killed process may have left files whose names are not durable yet. Sync them now: a new segment refers to its
+        // predecessor, so a power loss must not keep the new one and lose the predecessor.
         let synced = self.store.disk.sync_directory();
         synced.map_err(io_failure("sync the data folder"))?;
+
         for segment in segments {
             let (mut end, mut is_closed) = survey
                 .ends
@@ -216,6 +224,7 @@ impl Recovery {
                     (end, is_closed) = (kept.min(end), false);
                 }
             }
+
             if !is_closed {
                 let offset = end.next_multiple_of(COMMIT_ALIGN);
                 let sequence = self.store.state.read().next_sequence;
@@ -228,6 +237,7 @@ impl Recovery {
                 };
                 end = close_segment().map_err(io_failure("close a segment"))?;
             }
+
             let mut state = self.store.state.write();
             state.segments.change(segment.number, |state| {
                 state.end = end;
@@ -237,7 +247,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Applies the records below the known-synced position. Returns those above it that were not cut off.
+    /// Applies the records that are known to be synced. Returns the *tail*: the intact records after those, which may be only in
+    /// the page cache.
     fn replay(
         &mut self,
         segments: &[Arc<SegmentFile>],
@@ -251,6 +262,7 @@ impl Recovery {
             .collect();
         self.has_evidence = !bad.is_empty() || !self.missing.is_empty() || self.gives_up_all;
         self.removals = Removals::of(&survey.bad_payloads);
+
         let mut tail = Vec::new();
         for (done, segment) in segments.iter().enumerate() {
             self.log_progress("replaying its segments", done, segments.len());
@@ -272,13 +284,15 @@ impl Recovery {
                 self.apply(&record)?;
             }
         }
+
         self.decide_contested(&Log {
             segments,
             known: survey.known,
             cut,
             bad: &bad,
         })?;
-        // Not beyond the last segment that is there: what is known synced may be an empty one that a roll left.
+        // The synced position may lie beyond the last record, at the start of a new and still empty segment. `judge` has checked
+        // that this segment exists.
         self.store.set_applied(survey.known);
         Ok(tail)
     }
@@ -296,6 +310,7 @@ impl Recovery {
         {
             self.contested.note(key);
         }
+
         let end = Position {
             offset: record.location.position.offset + record.location.record_len(),
             ..record.location.position
@@ -305,10 +320,11 @@ impl Recovery {
             let mut state = self.store.state.write();
             state.applied = state.applied.max(end);
         }
+
         if self.is_rebuild && self.checkpointer.holds_tables(1) {
             return self.checkpointer.run_one_with(true);
         }
-        // A checkpoint takes much longer than the replay, so it is left to the open engine if memory allows.
+        // A checkpoint takes much longer than the replay. Postpone it until the engine is open, unless memory runs short.
         if self.has_evidence || !self.checkpointer.is_overrun() {
             return Ok(());
         }

@@ -34,7 +34,8 @@ pub struct LogReader {
     ids: (DiskId, ClusterId),
     segments: BTreeMap<u64, SegmentFile>,
     has_anchor: bool,
-    /// Bad bytes before this are rot. Later ones are a write that a crash has torn, and that nobody acknowledged.
+    /// The position up to which the log is known to be synced. Bad bytes before it are damage. Bad bytes after it are a write
+    /// that a crash interrupted, and that was never acknowledged.
     synced: Position,
 }
 
@@ -43,23 +44,24 @@ pub struct LogReader {
 pub enum LogItem {
     /// A record. Its payload may still be damaged.
     Record(LogRecord),
-    /// Bytes of the segment that may have held acknowledged records. The range is empty where its end is cut off.
+    /// Unreadable bytes that may have held acknowledged records. An empty range means that the file was truncated at that offset.
     Hole(Range<u64>),
 }
 
 /// A record without its payload.
 #[derive(Debug)]
 pub struct LogRecord {
-    /// What it says.
+    /// The record's decoded fields.
     pub entry: Box<Entry>,
-    /// The order of changes on its disk. A removal applies to the records with a lower one.
+    /// The record's place in the order of changes on its disk. A removal applies only to records with a lower sequence number.
     pub sequence: u64,
-    /// Where it is.
+    /// Where the record lies in the log.
     pub location: Location,
 }
 
 impl LogReader {
-    /// `None` if neither an anchor nor a segment says which disk this is. Blocks, like all methods.
+    /// Opens a disk's log. Returns `None` if neither the anchor nor any segment header identifies the disk. Blocks, like all
+    /// methods.
     ///
     /// # Errors
     /// If the folder cannot be listed, or permissions hide its files.
@@ -67,6 +69,7 @@ impl LogReader {
         let names = disk.list()?;
         let numbers = || names.iter().filter_map(|name| segment_number(name));
         let files = FileHandleCache::new(Arc::clone(&disk), SEGMENTS_OPEN);
+
         let anchor = match Anchor::open(&*disk) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error),
             opened => opened.ok().flatten().map(|it| it.facts),
@@ -79,6 +82,7 @@ impl LogReader {
         else {
             return Ok(None);
         };
+
         let segments: BTreeMap<u64, SegmentFile> = numbers()
             .map(|it| (it, SegmentFile::listed(&files, ids, it, 0)))
             .collect();
@@ -98,13 +102,14 @@ impl LogReader {
         self.ids
     }
 
-    /// How far the log is known to be synced. `None` without an anchor: the log may then have been longer.
+    /// Returns how far the log is known to be synced. Returns `None` if the anchor is lost, because the log may then have been
+    /// longer than what remains.
     #[must_use]
     pub fn synced(&self) -> Option<Position> {
         self.has_anchor.then_some(self.synced)
     }
 
-    /// The numbers of its segments, in order.
+    /// Returns the numbers of the log's segments, in order.
     #[must_use]
     pub fn segments(&self) -> Vec<u64> {
         self.segments.keys().copied().collect()
@@ -122,7 +127,7 @@ impl LogReader {
         self.segments.get(&segment)?.file.len().ok()
     }
 
-    /// Shows a segment's records and holes to `visit`, until that returns false.
+    /// Calls `visit` for each record and hole of a segment, until it returns `false`.
     ///
     /// # Errors
     /// `Unsupported` if a newer release wrote it. Any other error means that the rest of the file cannot be read.
@@ -151,6 +156,7 @@ impl LogReader {
                 } if is_synced(at.next_multiple_of(COMMIT_ALIGN)) => LogItem::Hole(at..at),
                 ScanItem::Bad { .. } | ScanItem::End { .. } => continue,
             };
+
             if !visit(item) {
                 break;
             }
@@ -173,7 +179,8 @@ impl LogReader {
         Ok((entry, payload))
     }
 
-    /// The segments that are gone although compaction has not deleted them. The disk's index knows, or else its inventory.
+    /// Returns the segments that are missing although compaction has not deleted them. Consults the disk's index, or its
+    /// inventory if the index is unreadable.
     ///
     /// # Errors
     /// Why the index cannot be read.
@@ -198,7 +205,8 @@ impl LogReader {
         Ok(missing)
     }
 
-    /// Shows the rows of the last checkpoint to `visit`, until that returns false. They say what the holes before it have held.
+    /// Calls `visit` for each object row in the index file, until it returns `false`. These rows reveal what was in the log's
+    /// holes before the last checkpoint.
     ///
     /// # Errors
     /// Why the index cannot be read.
@@ -214,6 +222,7 @@ impl LogReader {
                 return Ok(());
             };
             after.clone_from(last);
+
             for (key, row) in page {
                 let entry = Box::new(Entry::Row {
                     partition: row.partition,
@@ -245,7 +254,8 @@ impl LogReader {
     }
 }
 
-/// The position that a segment's records prove to be synced. The scan of the segment reports its errors.
+/// Returns the highest synced position that any record of the segment names. Ignores read errors, which [`LogReader::scan`]
+/// reports later.
 fn last_synced(segment: &SegmentFile) -> Option<Position> {
     let mut scanner = Scanner::to_salvage(segment).ok()?;
     let mut synced = None;

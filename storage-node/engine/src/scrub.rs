@@ -58,20 +58,20 @@ impl CorruptLocation {
 /// A live record that cannot be read back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Corruption {
-    /// What it held.
+    /// What the record held.
     pub record: CorruptRecord,
     at: Location,
     fact: Option<FactKey>,
 }
 
 impl Corruption {
-    /// The number of its segment.
+    /// Returns the number of the segment that holds the record.
     #[must_use]
     pub fn segment(&self) -> u64 {
         self.at.position.segment
     }
 
-    /// Whether it starts within `place`.
+    /// Whether the record starts within `place`.
     #[must_use]
     pub fn lies_in(&self, place: &CorruptLocation) -> bool {
         place.holds(self.at.position)
@@ -87,7 +87,7 @@ pub enum CorruptRecord {
         partition: PartitionId,
         /// The register.
         key: RowKey,
-        /// Whether it has an inline body, which now exists only on other replicas.
+        /// Whether the row has an inline body. The index does not hold bodies, so only another replica can supply it.
         has_body: bool,
     },
     /// A chunk.
@@ -115,14 +115,14 @@ pub struct ScrubBatch {
 }
 
 impl Engine {
-    /// The newest segment. A pass that includes it reads everything written before the pass began.
+    /// Returns the number of the newest segment. A scrub that runs through this segment reads everything written so far.
     #[must_use]
     pub fn newest_segment(&self) -> u64 {
         let state = self.inner.store.state.read();
         state.segments.last_key_value().map_or(0, |(n, _)| *n)
     }
 
-    /// Bytes in segments from a position on: what a scrub has left to read, if nothing is written meanwhile.
+    /// Returns the size of the log from `from` to its end: what a scrub has left to read, if nothing is written meanwhile.
     #[must_use]
     pub fn bytes_from(&self, from: ScrubCursor) -> u64 {
         let state = self.inner.store.state.read();
@@ -188,6 +188,7 @@ impl Inner {
         let Some((number, segment)) = next.filter(|(number, _)| *number <= until) else {
             return Ok(piece);
         };
+
         let offset = if number == from.segment {
             from.offset.max(HEADER_LEN)
         } else {
@@ -204,6 +205,7 @@ impl Inner {
                 to: HEADER_LEN,
             });
         }
+
         if self.store.does_seek() {
             let len = max_bytes.min(segment.end.saturating_sub(offset));
             segment.file.file.prefetch(offset, len.max(1));
@@ -238,6 +240,7 @@ impl Inner {
             from,
             to,
         };
+
         while let Some(found) = scanner.next().map_err(cannot())? {
             match found {
                 ScanItem::Record(record) => {
@@ -251,7 +254,8 @@ impl Inner {
                 }
                 ScanItem::Bad { from, to } => piece.bad_places.push(bad(from, to)),
                 ScanItem::End { at, is_closed } => {
-                    // The end marker is missing, or the file is shorter than what was written.
+                    // Report a missing end marker, or a file that is shorter than what was written, unless a bad range already
+                    // covers it.
                     let is_whole = at == segment.end && is_closed == segment.is_closed;
                     let is_told = piece.bad_places.iter().any(|place| place.from >= at);
                     if !is_whole && !is_told {
@@ -260,6 +264,7 @@ impl Inner {
                 }
             }
         }
+
         piece.bytes += segment.end.saturating_sub(offset);
         Ok(None)
     }
@@ -270,6 +275,7 @@ impl Inner {
         if record.is_payload_good && !record.has_wrong_digest {
             return Ok(Vec::new());
         }
+
         let at = record.location;
         let what = match &record.entry {
             Entry::Row {
@@ -295,6 +301,7 @@ impl Inner {
             Entry::Fact { key, .. } => Some(*key),
             _ => None,
         };
+
         let corruption = |record| Corruption { record, at, fact };
         let own = corruption(what);
         let links = self.store.links_to(at.position)?.into_iter();
@@ -302,6 +309,7 @@ impl Inner {
         if self.location_now(&own)? == Some(at) && !rotten.contains(&own) {
             rotten.push(own);
         }
+
         match rotten.first() {
             Some(first) if !reads_back(file, first)? => self.store.note_rot(file.number),
             _ => rotten.clear(),
@@ -314,7 +322,7 @@ impl Inner {
         Ok(match (&rotten.record, rotten.fact) {
             (CorruptRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
             (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| {
-                // Either of a link's two records may be the rotten one.
+                // A link depends on its own record and on its target's. Either may be the rotten one.
                 let link = chunk.link.filter(|link| *link == rotten.at);
                 link.unwrap_or(chunk.location)
             }),
@@ -336,7 +344,7 @@ fn reads_back(file: &SegmentFile, rotten: &Corruption) -> Result<bool, EngineErr
         let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
         Ok(match (&entry, &rotten.record) {
             (Entry::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
-            // The target of a link has another id.
+            // Do not compare ids: for a link, this record belongs to the chunk whose bytes it shares.
             (Entry::Chunk { digest, .. }, CorruptRecord::Chunk { .. }) => {
                 matches_digest(digest, &payload)
             }

@@ -6,7 +6,8 @@ use super::store::SegmentState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-/// Can be read like a map. Every change to a segment goes through a method that records it.
+/// A disk's segments by number. Dereferences to a map for reading. Changes go through methods, which keep the totals and the set
+/// of changed segments up to date.
 #[derive(Debug, Default)]
 pub struct Segments {
     all: BTreeMap<u64, SegmentState>,
@@ -18,19 +19,20 @@ pub struct Segments {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     pub live_bytes: u64,
-    /// All records, live or not.
+    /// The size of all records, live or not.
     pub(crate) written_bytes: u64,
-    /// By how much segments would grow if each link were a whole chunk, and they had no garbage.
+    /// The extra space that links (chunks that share another's bytes) would need as whole chunks: the amount by which each
+    /// segment's live bytes exceed its size.
     pub(crate) shared_bytes: u64,
 }
 
 impl Totals {
-    /// What the log would take without links.
+    /// Returns the size that the log would have if every link were a whole chunk.
     pub(crate) const fn claimed_bytes(self) -> u64 {
         self.written_bytes + self.shared_bytes
     }
 
-    /// What links leave of the file system's free bytes.
+    /// Returns `free_bytes` minus the space needed to turn every link into a whole chunk.
     pub(crate) const fn unclaimed(self, free_bytes: u64) -> u64 {
         free_bytes.saturating_sub(self.shared_bytes)
     }
@@ -88,7 +90,7 @@ impl Segments {
         }
     }
 
-    /// For changing flags that checkpoints do not store, and nothing else.
+    /// Calls `change` on every segment without recording a change. It may only alter flags that checkpoints do not store.
     pub(crate) fn for_each_mark(&mut self, mut change: impl FnMut(u64, &mut SegmentState)) {
         for (number, segment) in &mut self.all {
             change(*number, segment);

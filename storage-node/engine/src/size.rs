@@ -1,6 +1,7 @@
 //! Measures, without asserting, what a disk with three million small rows costs its node. The first run fills a folder with about
 //! 2.5 GB and exits as if killed; later runs measure. An interrupted run is resumed.
-//! `RINGFORT_FOLDER=/a/folder cargo test -p ringfort-storage-node --release --lib -- --ignored --nocapture three_million`
+//!
+//! `RINGFORT_FOLDER=/a/folder cargo test -p ringfort-engine --release --lib -- --ignored --nocapture three_million`
 #![allow(clippy::unwrap_used, reason = "test code")]
 #![allow(
     clippy::disallowed_methods,
@@ -24,10 +25,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const ROWS: u32 = 3_000_000;
-/// As many as a cluster has; rows are in all of them, as of many buckets.
+/// The number of partitions in a cluster. The rows spread over all of them, as they would with many buckets.
 const PARTITIONS: u32 = 4_096;
 
-/// Time on a processor that all threads have had.
+/// Returns the CPU time that all threads have used.
 fn cpu() -> Duration {
     let tasks = std::fs::read_dir("/proc/self/task").unwrap();
     let of = |task: std::io::Result<std::fs::DirEntry>| {
@@ -70,7 +71,7 @@ fn row(number: u32, time: u64) -> Mutation {
     }
 }
 
-/// All that a sweep asks of a disk: the sums, then the rows of the leaves that differ.
+/// Makes the calls that a comparison of replicas makes: reads all checksums, then the rows of the leaves that differ.
 fn sweep(engine: &Engine, differing: &LeafMasks) -> usize {
     for partition in 0..PARTITIONS {
         engine.digest(PartitionId(partition));
@@ -145,11 +146,13 @@ async fn three_million_rows() {
         println!("the disk is full and its process ends: run this again to measure");
         std::process::abort();
     }
+
     println!(
         "  {} segments, index {} MB",
         engine.stats().segments,
         std::fs::metadata(folder.join("index.redb")).unwrap().len() >> 20,
     );
+
     say("sweep, nothing differs", || {
         sweep(&engine, &LeafMasks::new())
     });
@@ -160,6 +163,7 @@ async fn three_million_rows() {
         pass_for_garbage(&engine)
     });
     println!("  {met} rows met");
+
     let (began, before) = (Instant::now(), cpu());
     for _ in 0..12 {
         engine.compact_once(16 << 20).await.unwrap();

@@ -1,7 +1,9 @@
 //! An engine's shared state: the tables, the segments and the applied position, with methods to read them.
 //!
-//! Only durable records enter it ([`Store::apply`]), so anything read here may be used in an answer.
-//! Lock order: `compacting`, `apply_gate`, `state`. The last two are never held across an fsync or a read of the index file.
+//! Only durable records enter this state ([`Store::apply`]), so anything read here may be used in an answer.
+//!
+//! Lock order: `compacting`, `apply_gate`, `state`. The last two are never held across an fsync of the log, and `state` is never
+//! held across a read of the index file.
 
 mod anchoring;
 mod apply;
@@ -52,16 +54,19 @@ pub struct SegmentState {
     pub file: Arc<SegmentFile>,
     /// The offset just past the last record.
     pub end: u64,
-    /// What compaction would copy. Each link counts its target again, so this may exceed the segment's size.
+    /// The bytes that compaction would have to copy out of this segment. A chunk counts once more for each link to it, so this
+    /// may exceed the segment's size.
     pub live_bytes: u64,
-    /// The part of `live_bytes` that is removals. They stay live while an older segment may hold what they removed.
+    /// The part of `live_bytes` taken by records of removals. Such a record stays live while an older segment may hold the
+    /// removed data.
     pub(crate) removal_bytes: u64,
     pub(crate) is_closed: bool,
-    /// It holds an unreadable record, so it is kept.
+    /// Whether compaction failed to read a live record here. It then keeps the segment, and skips it.
     pub(crate) is_damaged: bool,
-    /// Some of its bytes no longer parse as records, so its live data must be moved out, however much there is.
+    /// Whether compaction must empty this segment however little garbage it has, because some of its bytes no longer parse as
+    /// records.
     pub(crate) is_to_be_left: bool,
-    /// Damage was found in it since the start, so nothing links into it.
+    /// Whether damage was found in this segment since startup. If so, no new link may point into it.
     pub(crate) has_rot: bool,
 }
 
@@ -74,14 +79,14 @@ pub struct State {
     pub fact_changes: u64,
     pub segments: Segments,
     pub counts: TableCounts,
-    /// What replicas compare.
+    /// Checksums of each partition's rows and chunks, which replicas compare to find their differences.
     pub digests: Digests,
     pub(crate) sums: Sums,
-    /// This run, and the number of the last checkpoint that was begun.
+    /// The id of this run of the disk, and the number of the last checkpoint that was begun.
     pub(crate) stamp: Stamp,
     /// The last checkpoint that is known to be durable.
     pub(crate) stored_stamp: Stamp,
-    /// Every record before it is applied.
+    /// The log position up to which all records have been applied to this state.
     pub applied: Position,
     /// One more than the highest sequence number applied.
     pub(crate) next_sequence: u64,
@@ -93,9 +98,9 @@ pub struct State {
 pub(crate) struct Counters {
     /// Whether compaction's last check found space to reclaim.
     pub(crate) is_reclaiming: AtomicBool,
-    /// Whether a walk has shown that no record is in a segment that is gone.
+    /// Whether a scan of the index has confirmed that no live record lies in a missing segment.
     pub(crate) has_all_segments: AtomicBool,
-    /// Whether the last probe reached the disk, but not its moved index.
+    /// Whether the last probe could reach the disk, but not its index on another device.
     pub(crate) is_index_away: AtomicBool,
     pub commits: AtomicU64,
     pub records: AtomicU64,
@@ -120,14 +125,17 @@ pub struct Store {
     /// Held while a commit is applied and while a checkpoint freezes the table. A checkpoint therefore holds whole commits, and
     /// replaying the log after it counts nothing twice.
     pub(crate) apply_gate: Mutex<()>,
-    /// The segment that is being compacted, which takes no links. The writer holds this lock from admitting a commit until it has
-    /// applied it. So once compaction has named its segment here, the index has every link into it.
+    /// The segment that is being compacted. No new link may point into it.
+    ///
+    /// The writer holds this lock from admitting a commit until it has applied it. So once compaction has stored its segment
+    /// here, every link into that segment is in the index.
     pub(crate) compacting: Mutex<Option<u64>>,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
-    /// `None` below feature level 5. Locked before `state`.
+    /// The disk's record of which segments it needs and which index it trusts. Is `None` below feature level 5. Lock it before
+    /// `state`.
     pub(crate) inventory: Mutex<Option<Inventory>>,
-    /// Only for the writer.
+    /// A cache that lets usage counting skip long runs of deleted versions. Only the writer uses it.
     pub(crate) tombstone_runs: Mutex<TombstoneRuns>,
     pub gate: WriteGate,
     pub(crate) pin: crate::pin::PinSlot,
@@ -138,10 +146,10 @@ pub struct Store {
     pub gone: BTreeSet<u64>,
 }
 
-/// An index entry and its segment, unless that is missing.
+/// An index entry, and the segment that holds its record. The segment is `None` if its file is missing.
 pub(crate) type InSegment<T> = (T, Option<Arc<SegmentFile>>);
 
-/// Where a row was found.
+/// The result of a lookup among the in-memory changes. `Below` means that the index file must be consulted.
 pub(crate) enum RowSource<T> {
     InMemory(Option<T>),
     Below,
@@ -170,7 +178,8 @@ impl State {
 }
 
 impl Store {
-    /// Whether the disk spins. Many virtual disks only say so. A simulation's syncs take no time.
+    /// Whether the disk really spins. Many virtual disks only claim to, which their fast syncs reveal. A simulated disk is taken
+    /// at its word, because its syncs take no time.
     pub(crate) fn does_seek(&self) -> bool {
         self.disk.is_rotational()
             && (self.options.is_driven_by_caller || !self.syncs.rules_out_seeks())
@@ -181,7 +190,8 @@ impl Store {
             let seen = self.state.read().row(at.0, &at.1);
             match seen {
                 RowSource::InMemory(row) => Ok(row),
-                // A row that is not in memory was either checkpointed earlier or is written later. Either result is correct.
+                // No lock is needed in between: the file shows the row as it was at the check above, or a newer state. Both are
+                // correct.
                 RowSource::Below => self.index.row(at.0, &at.1),
             }
         })
@@ -230,8 +240,10 @@ impl Store {
         state.segments.get(&number).map(|it| Arc::clone(&it.file))
     }
 
-    /// What `look_up` finds, with its segment. Compaction may delete a segment between the two lookups; a retry then finds
-    /// another location. If it finds the same one again, the segment is gone and there is no point in waiting.
+    /// Returns the index entry that `look_up` finds, together with the segment that holds its record.
+    ///
+    /// Compaction may move the record and delete its segment between the two lookups, so this retries. If the entry still has the
+    /// same location, the segment is really missing, and the entry is returned without it.
     pub(crate) fn with_segment<T>(
         &self,
         look_up: impl Fn() -> Result<Option<T>, EngineError>,
@@ -249,7 +261,8 @@ impl Store {
         Ok(None)
     }
 
-    /// The free bytes at the last check, less what links claim: a move, a rebuild or compaction writes each as a whole chunk.
+    /// Returns the free bytes at the last check, minus the space set aside for links. A move, a rebuild or compaction writes each
+    /// link out as a whole chunk.
     pub(crate) fn unclaimed_bytes(&self) -> u64 {
         let free = self.counters.free_bytes.load(Ordering::Relaxed);
         self.state.read().segments.totals().unclaimed(free)

@@ -1,7 +1,9 @@
-//! The usage of each bucket, for quotas, and the live bytes of each partition, so that placement knows what a move brings.
+//! Running totals: each bucket's usage, for quotas, and each partition's live bytes, so that placement knows how much data a move
+//! transfers.
 //!
-//! The sums change with the index, and each checkpoint stores them. After a release without them has written a checkpoint, the
-//! disk scans its index, a piece at a time. Changes count once the scan has passed their keys.
+//! The totals are updated with the index, and each checkpoint stores them. If an older release has written a checkpoint without
+//! them, the disk recounts by scanning its index, a piece at a time. During that scan, a change updates the totals only if the
+//! scan has already passed its key.
 
 use super::index::lists::{ListKind, ScanPosition};
 use super::index::rows::RowTable;
@@ -19,18 +21,18 @@ use std::ops::Bound;
 /// Entries counted in one piece.
 const COUNTED_AT_ONCE: usize = 250;
 
-/// The sums of a disk. By default, those of an empty one.
+/// A disk's totals of usage and live bytes. The default value describes an empty disk.
 #[derive(Debug, Default)]
 pub(crate) struct Sums {
-    /// Without those that are zero.
+    /// The totals that are not zero.
     totals: BTreeMap<SumKey, UsageDelta>,
-    /// Those that the next checkpoint must write.
+    /// The keys of the totals that the next checkpoint must write.
     pub(crate) changed: BTreeSet<SumKey>,
     pub(crate) reached: ScanPosition,
 }
 
 impl Sums {
-    /// Unless the stored sums `are_current`, the count starts over, and the next checkpoint replaces them.
+    /// Loads the stored totals. If they are not current, counting starts over, and the next checkpoint replaces them.
     pub(crate) fn load(stored: StoredSums, are_current: bool) -> Self {
         let mut sums = Self::default();
         if are_current {
@@ -69,7 +71,8 @@ impl Sums {
         }
     }
 
-    /// Replaces the record of a row or chunk, unless the scan has yet to reach it.
+    /// Updates the partitions' live bytes when the record of a row or chunk is replaced. Does nothing if a recount has yet to
+    /// reach the key, because it will count the new record then.
     pub(crate) fn replace_record(
         &mut self,
         (kind, key): (ListKind, &[u8]),
@@ -103,7 +106,7 @@ fn size_of_record(location: Location) -> UsageDelta {
     UsageDelta::part(Some(location.record_len()))
 }
 
-/// Whether the scan has passed an entry.
+/// Whether the totals include an entry: either no recount is running, or it has passed the entry's key.
 pub(crate) fn is_counted(reached: &ScanPosition, kind: ListKind, key: &[u8]) -> bool {
     let reached = reached.as_ref();
     reached.is_none_or(|(of, last)| (kind, key) <= (*of, &last[..]))
@@ -112,7 +115,7 @@ pub(crate) fn is_counted(reached: &ScanPosition, kind: ListKind, key: &[u8]) -> 
 impl Store {
     /// Counts the next piece of the index. Returns whether there is more to count.
     pub(crate) fn count_on(&self, limit: usize) -> Result<bool, EngineError> {
-        // Writes wait for the second reading, which the first has brought into memory.
+        // Read the piece once without the lock, to bring it into memory. The second read blocks writes, but is then quick.
         self.next_piece(limit)?;
         let _applying = self.apply_gate.lock();
         let piece = self.next_piece(limit)?;
@@ -149,7 +152,7 @@ impl Store {
 }
 
 impl Engine {
-    /// Counts what the stored sums lack, and stores them. Cancel safe.
+    /// Finishes recounting the usage totals if they are incomplete, and stores them. Cancel safe.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back. Otherwise as [`Engine::checkpoint`].
@@ -165,13 +168,13 @@ impl Engine {
         self.checkpoint().await
     }
 
-    /// A bucket's usage per partition. `None` until all rows are counted.
+    /// Returns a bucket's usage per partition, or `None` while rows are still being counted.
     pub fn usage(&self, bucket: BucketId) -> Option<Vec<(PartitionId, Usage)>> {
         let sums = &self.inner.store.state.read().sums;
         is_counted(&sums.reached, ListKind::Chunk, &[]).then(|| sums.of(Some(bucket)).collect())
     }
 
-    /// The live bytes of every partition that has any. `None` until counting has finished.
+    /// Returns the live bytes of every non-empty partition, or `None` while they are still being counted.
     #[must_use]
     pub fn partition_sizes(&self) -> Option<Vec<(PartitionId, u64)>> {
         let sums = &self.inner.store.state.read().sums;
@@ -205,6 +208,7 @@ mod tests {
                 }
             });
             write(&engine, changes.collect::<Vec<_>>());
+
             match time {
                 5 => checkpoint_without_sums(&engine),
                 _ => engine.checkpoint().now_or_never().unwrap().unwrap(),
@@ -212,6 +216,7 @@ mod tests {
             if time % 2 == 1 {
                 engine = reopen(engine, &disk);
             }
+
             let has_more = engine.inner.store.count_on(7).unwrap();
             let wanted = (!has_more).then(|| indexed_sizes(&engine));
             assert_eq!(engine.partition_sizes(), wanted, "{time}");

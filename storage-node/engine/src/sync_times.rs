@@ -14,9 +14,10 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of syncs remembered. On a fast disk they span less than the window.
 const REMEMBERED: usize = 256;
 
-/// A larger commit counts with its time per this many bytes. Otherwise a healthy disk would look slow whenever it is busy.
+/// The sync time of a larger commit is scaled down to this size. Otherwise a healthy disk would look slow whenever it is busy.
 const USUAL_COMMIT_BYTES: u64 = 2 << 20;
-/// A platter may happen to be in place for one such sync, but not for so many.
+/// A sync faster than this has made no seek. A spinning disk may manage that once by luck, but not [`QUICK_IN_A_ROW`] times in a
+/// row.
 const QUICK: Duration = Duration::from_millis(2);
 const QUICK_IN_A_ROW: u32 = 12;
 
@@ -53,7 +54,7 @@ impl SyncLog {
         syncs.push_back((ended, took));
     }
 
-    /// Whether the disk has ever been too quick for one that spins.
+    /// Whether the disk has ever had a run of syncs that were too fast for a spinning disk.
     pub(crate) fn rules_out_seeks(&self) -> bool {
         self.quick_in_a_row.load(Relaxed) >= QUICK_IN_A_ROW
     }

@@ -16,10 +16,10 @@ use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 
 pub const BUCKET: BucketId = BucketId([7; 16]);
-/// Rows go round these.
+/// The number of partitions over which test rows and chunks are spread.
 pub const PARTITIONS: u32 = 16;
 
-/// An engine that its caller drives, in small segments; each read of its index goes to the disk.
+/// Creates an engine without threads, with small segments and no index cache, so that every read of the index reaches the disk.
 pub fn create(disk: &SimulatedDisk) -> Engine {
     create_with_reserve(disk, 0)
 }
@@ -50,7 +50,7 @@ pub fn write(engine: &Engine, mutations: impl IntoIterator<Item = Mutation>) {
     }
 }
 
-/// A row that names an object, or none.
+/// Returns a test row. Its state looks like an object if `names_object` is set, and like a tombstone otherwise.
 pub fn row(number: u32, time: u64, names_object: bool) -> Mutation {
     Mutation::Row {
         partition: PartitionId(number % PARTITIONS),
@@ -108,7 +108,8 @@ pub fn link(id: ChunkId, source: &Mutation) -> Mutation {
     }
 }
 
-/// The segments whose live bytes are not those of the records that the index points at, plus their removals.
+/// Returns the segments with a wrong count of live bytes. The count must equal the size of the segment's indexed records plus
+/// that of its removals.
 pub fn miscounted_segments(engine: &Engine) -> Vec<u64> {
     let store = &engine.inner.store;
     let mut indexed: BTreeMap<u64, u64> = BTreeMap::new();
@@ -132,7 +133,7 @@ pub fn reopen(engine: Engine, disk: &SimulatedDisk) -> Engine {
     Engine::open(Arc::new(disk.clone()), options).unwrap().0
 }
 
-/// Writes a checkpoint as 0.4.0 does. The engine must be dropped afterwards.
+/// Writes a checkpoint without usage totals, as release 0.4.0 does. The engine must be dropped afterwards.
 pub fn checkpoint_without_sums(engine: &Engine) {
     let mut frozen = engine.inner.checkpointer.freeze(false);
     let mut batch = frozen.take_batch(true);
@@ -140,7 +141,7 @@ pub fn checkpoint_without_sums(engine: &Engine) {
     engine.inner.store.index.write(&batch).unwrap();
 }
 
-/// What [`Engine::partition_sizes`] must say, from a scan of the index.
+/// Computes the expected result of [`Engine::partition_sizes`] by scanning the index.
 pub fn indexed_sizes(engine: &Engine) -> Vec<(PartitionId, u64)> {
     const ALL: usize = 1 << 20;
     let (store, mut sizes) = (&engine.inner.store, BTreeMap::new());

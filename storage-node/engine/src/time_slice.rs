@@ -1,4 +1,5 @@
-//! Bounds a scan by time. A cold index costs a seek for every few entries, so no number of entries is both efficient and safe.
+//! Limits a scan by time rather than by entries. An uncached index costs a seek for every few entries, so any fixed number would
+//! be too small for a cached index or too slow for an uncached one.
 
 use crate::Engine;
 use crate::budget::Account;
@@ -7,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// About two pages of the index.
+/// The size of the first batch, and of a batch after a slow one: about two pages of the index.
 const COLD_ENTRIES: usize = 16;
 /// A batch that took this long has waited for the disk.
 const COLD_AFTER: Duration = Duration::from_millis(8);
 
-/// The time that one answer may spend on a disk.
+/// The time that a scan may spend on a disk before it must return what it has found.
 #[derive(Debug)]
 pub struct TimeSlice {
     disk: Arc<dyn Disk>,
@@ -27,11 +28,12 @@ pub(crate) fn now(disk: &dyn Disk) -> Instant {
 }
 
 impl Engine {
-    /// A slice that begins now.
+    /// Starts a time slice for one scan.
     #[must_use]
     pub fn time_slice(&self) -> TimeSlice {
         let store = &self.inner.store;
-        // An answer waits only briefly for its turn, so a small share needs small pieces.
+        // Shorten the slice for work that has a small share of the disk's time. A request pauses only briefly for its turn, so
+        // long slices would exceed that share.
         let percent = Account::current().map_or(100, |(_, percent)| (2 * percent).min(100));
         TimeSlice {
             disk: Arc::clone(&store.disk),
@@ -43,7 +45,7 @@ impl Engine {
 }
 
 impl TimeSlice {
-    /// Whether to answer now. Ask only after some progress, or a slow disk would never make any.
+    /// Whether the time is up. Call this only after making some progress, or a scan on a slow disk would never advance.
     #[must_use]
     pub fn is_over(&self) -> bool {
         now(&*self.disk) >= self.ends

@@ -1,7 +1,8 @@
 //! A cache of long runs of version rows that hold no object, so that counting usage reads each run only once.
 //!
-//! When a key's newest version changes, the rows between the old and the new one may begin or cease to count. If versions are
-//! written and removed above a lasting one, those rows are the tombstones of all earlier ones, and every write would read them.
+//! When a key's newest version changes, usage counting reads the rows between the old and the new newest version. Suppose that a
+//! client keeps adding and deleting versions on top of one that stays. Without this cache, each write would read the tombstones
+//! of all those deleted versions.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,11 +12,11 @@ const BATCH: usize = 32;
 /// How many runs a disk remembers.
 const RUNS_MAX: usize = 10_000;
 
-/// Disjoint ranges of index keys in which no row holds an object: the last key by the first.
+/// Disjoint ranges of index keys in which no row holds an object. Maps each range's first key to its last.
 #[derive(Debug, Default)]
 pub(super) struct TombstoneRuns(BTreeMap<Vec<u8>, Vec<u8>>);
 
-/// The run that a scan is in.
+/// The consecutive rows without an object that a scan is currently passing.
 struct TombstoneRun {
     first: Vec<u8>,
     last: Vec<u8>,
@@ -23,7 +24,8 @@ struct TombstoneRun {
 }
 
 impl TombstoneRuns {
-    /// The rows with an object, from `first` on. `read` returns up to so many rows from a position on, until the range ends.
+    /// Returns the rows from `first` on that hold an object. Skips known runs of tombstones, and remembers new ones.
+    /// `read(from, limit)` must return the next `limit` rows, or fewer at the end of the range.
     pub(super) fn scan<R, E>(
         &mut self,
         first: Vec<u8>,
@@ -37,6 +39,7 @@ impl TombstoneRuns {
             next = rows
                 .get(BATCH - 1)
                 .map(|(key, _)| Bound::Excluded(key.clone()));
+
             for (key, row) in rows {
                 if has_object(&row) {
                     self.remember(run.take());
@@ -57,11 +60,12 @@ impl TombstoneRuns {
                 (run.last, run.rows) = (key, run.rows + 1);
             }
         }
+
         self.remember(run);
         Ok(found)
     }
 
-    /// Must be called whenever a version's row gets an object.
+    /// Forgets the run that contains `key`. Must be called whenever a version's row gets an object.
     pub(super) fn note_object(&mut self, key: &[u8]) {
         self.take_overlapping(key, key);
     }
@@ -70,7 +74,7 @@ impl TombstoneRuns {
         let Some(run) = run.filter(|run| run.rows >= BATCH) else {
             return;
         };
-        // The scan has not met runs whose rows were collected.
+        // Keep the ranges disjoint. The scan has missed any older run whose rows have all been garbage collected.
         while self.take_overlapping(&run.first, &run.last).is_some() {}
         if self.0.len() >= RUNS_MAX {
             self.0.clear();

@@ -17,9 +17,9 @@ use std::time::Duration;
 /// Whether a record stays in the page cache after it is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CachePolicy {
-    /// It is likely to be read soon.
+    /// Keep the record cached, because it is likely to be read soon.
     Keep,
-    /// Readers ask another replica first, or it is old.
+    /// Bypass the cache, because the record is old or readers ask another replica first.
     Bypass,
 }
 
@@ -30,22 +30,22 @@ pub enum Mutation {
     Row {
         /// The partition that the key belongs to.
         partition: PartitionId,
-        /// The epoch in which it was accepted.
+        /// The partition's epoch when the row was accepted.
         epoch: Epoch,
         /// The register.
         key: RowKey,
-        /// The ballot at which it was accepted.
+        /// The ballot at which the state was accepted.
         ballot: Ballot,
         /// Opaque state that [`Engine::row`](crate::Engine::row) returns to the layer above. Kept in the index.
         state: Bytes,
-        /// The inline body; in the segments only. May be empty.
+        /// The inline body, which may be empty. It is stored only in the log, not in the index.
         body: Bytes,
     },
     /// Removes a row if it has exactly this ballot. Otherwise succeeds without effect.
     DropRow {
         /// The register.
         key: RowKey,
-        /// The only ballot that is removed.
+        /// The ballot that the row must have to be removed.
         ballot: Ballot,
     },
     /// One immutable chunk. If it is written again (a repair), the newer copy wins.
@@ -54,7 +54,7 @@ pub enum Mutation {
         id: ChunkId,
         /// The partition that the chunk belongs to.
         partition: PartitionId,
-        /// The epoch in which it was accepted.
+        /// The partition's epoch when the chunk was accepted.
         epoch: Epoch,
         /// The chunk's owner.
         owner: ChunkOwner,
@@ -63,14 +63,14 @@ pub enum Mutation {
         /// The bytes.
         data: Bytes,
     },
-    /// A chunk that shares the bytes of another, and survives it. It counts as much against free space as a whole one. Releases
-    /// below feature level 4 cannot read it.
+    /// A chunk that shares the bytes of another chunk, and stays readable if that one is deleted. A link counts against free
+    /// space like a whole chunk. Releases below feature level 4 cannot read links.
     Link {
         /// The new chunk.
         id: ChunkId,
         /// The partition of both chunks.
         partition: PartitionId,
-        /// The epoch in which it was accepted.
+        /// The partition's epoch when the link was accepted.
         epoch: Epoch,
         /// The new chunk's owner.
         owner: ChunkOwner,
@@ -84,21 +84,22 @@ pub enum Mutation {
         /// The chunk.
         id: ChunkId,
     },
-    /// Raises a partition's floor; a lower one changes nothing.
+    /// Raises a partition's floor: the ballot at or below which the replica refuses everything. A lower value changes nothing.
     Floor {
         /// The partition.
         partition: PartitionId,
         /// The floor.
         ballot: Ballot,
     },
-    /// Raises a partition's birth bound; a lower one changes nothing.
+    /// Raises a partition's birth bound: the replica refuses new writes that began before this time. A lower value changes
+    /// nothing.
     Bound {
         /// The partition.
         partition: PartitionId,
         /// The bound.
         bound: Timestamp,
     },
-    /// Raises a partition's epoch; a lower one changes nothing.
+    /// Raises a partition's epoch: the version of the layout that last changed its members. A lower value changes nothing.
     Epoch {
         /// The partition.
         partition: PartitionId,
@@ -112,15 +113,16 @@ pub enum Mutation {
         /// The join epoch.
         epoch: Epoch,
     },
-    /// Records that this disk, a new member of a moving partition, has finished copying in that epoch of the row; a lower one
-    /// changes nothing.
+    /// Records that this disk, a new member of a moving partition, has finished copying the partition's data. A lower epoch than
+    /// the stored one changes nothing.
     Synced {
         /// The partition.
         partition: PartitionId,
-        /// The row's epoch.
+        /// The partition's epoch in which the copying finished.
         epoch: Epoch,
     },
-    /// Ends this disk's identity in a partition for every join epoch up to this one (docs/internals/design/moves.md).
+    /// Records that this disk must no longer vote in a partition, until it joins again at an epoch later than `joined`
+    /// (docs/internals/design/moves.md).
     Lost {
         /// The partition.
         partition: PartitionId,
@@ -139,16 +141,16 @@ pub enum Mutation {
 /// What a replica durably stores for one register, as written by [`Mutation::Row`].
 #[derive(Clone, Debug)]
 pub struct StoredRow {
-    /// The ballot at which it was accepted.
+    /// The ballot at which the row was accepted.
     pub ballot: Ballot,
-    /// The epoch in which it was accepted.
+    /// The partition's epoch when the row was accepted.
     pub epoch: Epoch,
     /// The partition that the key belongs to.
     pub partition: PartitionId,
     /// The state.
     pub state: Bytes,
-    /// Where the inline body is. It holds the segment file open, so the body stays readable while the row is kept. That also pins
-    /// the file's space: do not keep rows for long.
+    /// The location of the inline body. It holds the segment file open, so the body stays readable while this value lives. Do not
+    /// keep rows for long: the space of an open file cannot be freed.
     pub body: BodyLocation,
 }
 
@@ -157,7 +159,7 @@ pub struct StoredRow {
 pub struct ChunkFacts {
     /// The partition that the chunk belongs to.
     pub partition: PartitionId,
-    /// The epoch in which it was accepted.
+    /// The partition's epoch when the chunk was accepted.
     pub epoch: Epoch,
     /// The chunk's owner.
     pub owner: ChunkOwner,
@@ -167,29 +169,29 @@ pub struct ChunkFacts {
     pub len_bytes: u32,
 }
 
-/// A range of a sealed chunk, unverified.
+/// A range of an encrypted chunk, whose checksums have not been verified.
 #[derive(Debug)]
 pub enum Ciphertext {
     /// In memory.
     Bytes(Bytes),
-    /// In the page cache.
+    /// A range of the segment file that is loaded in the page cache, and can be sent without a copy.
     File(FileRange),
 }
 
 /// What a partition replica holds besides rows. Values that were never written are zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionFacts {
-    /// The floor.
+    /// The ballot at or below which the replica refuses everything.
     pub floor: Ballot,
-    /// The birth bound.
+    /// The birth bound: the replica refuses new writes that began before this time.
     pub bound: Timestamp,
     /// The newest epoch adopted.
     pub epoch: Epoch,
     /// The epoch at which this disk joined.
     pub joined: Epoch,
-    /// The newest row epoch in which this disk finished copying as a new member (docs/internals/design/moves.md).
+    /// The partition's newest epoch in which this disk finished copying as a new member (docs/internals/design/moves.md).
     pub synced: Epoch,
-    /// The newest join epoch whose identity is lost, if any.
+    /// The highest join epoch under which this disk may no longer vote, if any.
     pub lost: Option<Epoch>,
 }
 
@@ -215,17 +217,18 @@ pub struct EngineOptions {
     pub checkpoint_rows: usize,
     /// Size of the in-memory table at which a checkpoint is due (default 24 MiB).
     pub checkpoint_table_bytes: usize,
-    /// Free bytes below which the disk [is full](crate::Engine::is_full) (default 1 GiB). The upper half is for repair.
-    /// In the lower half all chunks and bodies are refused; deletes, states without a body and small facts still succeed as long
-    /// as they leave room for compaction.
+    /// The number of free bytes below which the disk [is full](crate::Engine::is_full) (default 1 GiB). Repair may use the first
+    /// half of this reserve. After that, all chunks and bodies are refused. Deletes, rows without a body and facts still succeed
+    /// as long as they leave room for compaction.
     pub reserve_bytes: u64,
     /// Whether [`EngineOptions::fitted_to`] lowers the reserve of a small disk (default false).
     pub fits_reserve: bool,
     /// Cache of the index file, in bytes (default 8 MiB).
     pub index_cache_bytes: usize,
-    /// A folder for this disk's index alone, to which [`Engine::upgrade_index`](crate::Engine::upgrade_index) moves it.
+    /// A separate folder for this disk's index, usually on an SSD. [`Engine::upgrade_index`](crate::Engine::upgrade_index) moves
+    /// the index there.
     pub index_folder: Option<Arc<dyn Disk>>,
-    /// Random for each start, so that copies of a disk can tell their indexes apart.
+    /// A value that is drawn at random for each start, so that clones of a disk can tell their indexes apart.
     pub boot: [u8; 16],
     /// Bytes that [`Engine::reserve`](crate::Engine::reserve) hands out at a time (default 32 MiB).
     pub queue_bytes: u32,
@@ -235,11 +238,12 @@ pub struct EngineOptions {
     pub segments_open: usize,
     /// How many removals an index rebuild keeps in memory at once, if it needs to (default 2,000,000, about 100 MB).
     pub removals_at_once: usize,
-    /// How long a starting member waits for the next disk to open before it serves with those that are open (default 10 s).
+    /// How long a starting node waits for another of its disks to open, before it serves without the remaining ones (default 10
+    /// s).
     pub awaited_for: Duration,
     /// How long a call may take before the disk counts as hung (default 30 s).
     pub hung_after: Duration,
-    /// How long a disk must be unused before it [rests](crate::Engine::is_resting) (default: it never does).
+    /// How long a disk must be unused before routine jobs [let it spin down](crate::Engine::is_resting) (default: never).
     pub rests_after: Option<Duration>,
     /// How long a listing or a scan works before it answers with what it has (default 1 s).
     pub scan_time: Duration,
@@ -254,7 +258,8 @@ pub struct EngineOptions {
 
 /// How the reserve is divided. Writes that use space must leave some for those that free it, or none could ever be freed.
 impl EngineOptions {
-    /// The options for a disk of this size. A fitted reserve is at most an eighth of it, but has room for compacting a whole chunk.
+    /// Adapts the options to a disk of `total_bytes`. If `fits_reserve` is set, the reserve shrinks to an eighth of the disk, but
+    /// not below 64 MiB, which leaves room for compacting a whole chunk.
     #[must_use]
     pub fn fitted_to(mut self, total_bytes: u64) -> Self {
         if self.fits_reserve {
@@ -263,13 +268,15 @@ impl EngineOptions {
         self
     }
 
-    /// Bytes that bodies and chunks must leave free. Between this and the full reserve, only repair writes them.
+    /// Returns how many bytes a write of a body or chunk must leave free. This is half the reserve, because repair may use the
+    /// other half.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
     }
 
-    /// Bytes that deletes and other small rows must leave free: compaction copies up to a segment before it frees one. If it has
-    /// nothing to do, only more deletes can help, so they get the same limit as compaction.
+    /// Returns how many bytes deletes and other small rows must leave free. Compaction needs that room, because it copies up to a
+    /// whole segment before it frees one. If compaction has nothing to reclaim, only more deletes can help, so they may use its
+    /// room.
     pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
         match is_reclaiming {
             true => self.reserve_bytes / 8 * 3,
@@ -291,8 +298,8 @@ impl EngineOptions {
         }
     }
 
-    /// The maximum size of a new segment when the others hold `stored` bytes, so preallocation grows with the data. The minimum
-    /// fits a whole chunk.
+    /// Returns the maximum size of a new segment on a disk that holds `stored` bytes, so that preallocation grows with the data.
+    /// A whole chunk always fits.
     pub(crate) const fn segment_bytes_beside(stored: u64) -> u64 {
         const LEAST: u64 = 5 << 20;
         if stored / 2 > LEAST {
@@ -355,7 +362,7 @@ pub enum EngineError {
     /// Out of space. This change did not happen; the engine keeps running.
     #[error("the disk is full")]
     Full,
-    /// A link was not made. The engine keeps running, and would take the bytes.
+    /// A link to another chunk was refused. The engine keeps running, and the caller can store the chunk's bytes instead.
     #[error("cannot link to the chunk: {}", .0.name())]
     NotLinked(LinkObstacle),
     /// A sync failed, or the engine was shut down. This change may or may not survive, and no more are accepted.
@@ -382,7 +389,7 @@ pub struct CorruptRange {
     pub offset: u64,
     /// Length in bytes.
     pub len_bytes: u64,
-    /// What it held.
+    /// What the range held.
     pub held: CorruptContent,
 }
 
@@ -395,7 +402,7 @@ pub enum CorruptContent {
         partition: PartitionId,
         /// The register.
         key: RowKey,
-        /// Its ballot.
+        /// The ballot of the lost state.
         ballot: Ballot,
     },
     /// A chunk, which must be fetched again.
@@ -414,14 +421,14 @@ pub enum CorruptContent {
 pub struct RecoveryReport {
     /// Records read above the checkpoint.
     pub records_replayed: u64,
-    /// Records above the known-synced position that were appended again.
+    /// The number of records at the end of the log that were appended again, because they may not have been synced.
     pub records_moved: u64,
     /// Bytes truncated from a torn tail. They were never acknowledged.
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
-    /// One of the two anchor slots was unreadable. The cause is either a torn write or corruption, which could hide a higher
-    /// horizon, so count the horizon from now.
+    /// Whether one of the anchor's two slots was unreadable, after a torn write or corruption. That slot may have held a higher
+    /// promise horizon, so the caller should derive the horizon from the current time.
     pub is_anchor_slot_bad: bool,
     /// Corrupt ranges and what they held.
     pub rot: Vec<CorruptRange>,
@@ -450,7 +457,7 @@ pub struct EngineStats {
     pub segments: u64,
     /// As [`Engine::free_bytes`](crate::Engine::free_bytes).
     pub free_bytes: u64,
-    /// The size of the disk at the last check, regardless of its contents.
+    /// The disk's total capacity at the last check.
     pub total_bytes: u64,
     /// Queued changes.
     pub queue_items: u64,

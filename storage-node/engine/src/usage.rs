@@ -1,7 +1,7 @@
 //! Storage usage per bucket and partition.
 //!
-//! The sums are derived from the rows and change with them: a row is counted when it enters the index, whether from a client or a
-//! repair, and nothing else is. So no failure leaves them wrong for long. [`crate::sums`] keeps them.
+//! The totals are derived from the rows alone. A row is counted when it enters the index, whether it comes from a client or from
+//! repair. So no failure leaves the totals wrong for long. [`crate::sums`] stores them.
 //!
 //! A key's own row decides what is counted: its object, the rows of its older versions, and the parts of its open uploads.
 
@@ -61,15 +61,15 @@ impl Neg for UsageDelta {
     }
 }
 
-/// The relevant contents of a key's own row.
+/// The parts of a key's main row that determine its usage.
 #[derive(PartialEq, Default)]
 struct KeyUsage {
     size: Option<u64>,
-    /// `None` if there are no rows for older versions.
+    /// The key's version history, or `None` if there are no rows for older versions.
     versions: Option<Versions>,
     /// The rows that may exist but do not count: those of removed versions, and one that is still being inserted.
     removed: Vec<Ballot>,
-    /// These rows count wherever they are.
+    /// The versions that only snapshots still show. Their rows always count.
     hidden: BTreeSet<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
@@ -117,7 +117,7 @@ fn has_object(row: &RowEntry) -> bool {
 }
 
 impl Store {
-    /// How a row change affects the sums. The writer must call this before it makes the change.
+    /// Returns the change in usage when row `old` is replaced by `new`. The writer must call this before it changes the index.
     pub(super) fn sum_of_change(
         &self,
         at: &(RowTable, Vec<u8>),
@@ -127,10 +127,13 @@ impl Store {
         if old.map(|row| &row.state) == new.map(|row| &row.state) {
             return Ok(UsageDelta::default());
         }
+
         let reached = self.state.read().sums.reached.clone();
         let is_in = |table: RowTable, key: &[u8]| is_counted(&reached, table.into(), key);
         let key = self.named(at.0, &at.1)?;
         let mut sum = UsageDelta::default();
+
+        // A part or an older version changes only its own usage.
         if key.part.is_some() || key.key.split().1.is_some() {
             if key.part.is_none() && new.is_some_and(has_object) {
                 self.tombstone_runs.lock().note_object(&at.1);
@@ -141,6 +144,8 @@ impl Store {
             }
             return Ok(sum);
         }
+
+        // A key's main row has its own object, and also decides which versions and parts count.
         let (old, new) = (KeyUsage::read(old), KeyUsage::read(new));
         if is_in(at.0, &at.1) {
             sum += UsageDelta::object(new.size);
@@ -157,6 +162,8 @@ impl Store {
                 _ => {}
             }
         }
+
+        // The parts of an upload count while it is open.
         for upload in old.uploads.symmetric_difference(&new.uploads) {
             let number = |number| part_key(key.bucket, &key.key, *upload, number);
             for (bytes, row) in self.all_rows(RowTable::Parts, number(0), number(u16::MAX))? {
@@ -171,7 +178,7 @@ impl Store {
         Ok(sum)
     }
 
-    /// Whether a row counts. For a part or an older version, the current state of its key decides.
+    /// Whether a row counts towards usage. For a part or an older version, the current state of its key decides.
     fn counts(&self, row: &RowKey) -> Result<bool, EngineError> {
         let version = row.key.split().1;
         if row.part.is_none() && version.is_none() {
@@ -186,7 +193,8 @@ impl Store {
         })
     }
 
-    /// The version rows that may count under one state of their key but not the other.
+    /// Returns the rows of older versions that may start or stop counting towards usage when their key changes from `old` to
+    /// `new`.
     fn disputed_versions(
         &self,
         key: &RowKey,
@@ -196,6 +204,7 @@ impl Store {
         if old.versions == new.versions && old.removed == new.removed && old.hidden == new.hidden {
             return Ok(Vec::new());
         }
+
         let (first, last) = (
             old.newest().min(new.newest()),
             old.newest().max(new.newest()),
@@ -203,9 +212,10 @@ impl Store {
         let row = |id| object_key(key.bucket, key.key.row_of(id).as_bytes());
         let mut rows = match first == last {
             true => Vec::new(),
-            // The newest come first.
+            // Newer versions sort first in the index, so the range runs from `last` to `first`.
             false => self.rows_with_objects(row(last), &row(first))?,
         };
+
         let mut removed = &old.hidden ^ &new.hidden;
         removed.extend(old.removed.iter().chain(&new.removed));
         for id in removed {

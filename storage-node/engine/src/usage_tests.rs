@@ -60,7 +60,7 @@ fn open(number: u64) -> OpenUpload {
     }
 }
 
-/// The rows as they were written last, and what they come to by the words of S3.
+/// The latest state of every row, from which the expected usage is computed by S3's rules.
 #[derive(Default)]
 struct Model {
     keys: HashMap<ObjectKey, KeyState>,
@@ -89,7 +89,7 @@ impl Model {
         usage
     }
 
-    /// Changes some row, as a client, a repair or a collection might, in whatever order.
+    /// Changes a random row. Clients, repair and garbage collection together may change rows in any order.
     fn change(&mut self, random: &mut Random, ballots: &mut HashMap<RowKey, Ballot>) -> Mutation {
         let key =
             ObjectKey::parse(["a", "a!", "b"][usize::try_from(random.below(3)).unwrap()]).unwrap();
@@ -150,6 +150,7 @@ impl Model {
                 (RowKey::object(BUCKET, key), state.encode())
             }
         };
+
         let ballot = ballots.entry(row.clone()).or_insert(Ballot::ZERO);
         *ballot = at(ballot.time.0 + 1);
         Mutation::Row {
@@ -204,7 +205,7 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
             if random.chance(1, 20) {
                 engine.checkpoint().now_or_never().unwrap().unwrap();
             }
-            // The count begins in the middle, and writes go on beside it.
+            // Force a recount partway through, while writes continue.
             if step == 50 {
                 checkpoint_without_sums(&engine);
             }
@@ -220,6 +221,7 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
                 assert_eq!(usage, model.usage(), "seed {seed}, step {step}");
             }
         }
+
         engine.count_sums().now_or_never().unwrap().unwrap();
         engine.checkpoint().now_or_never().unwrap().unwrap();
         let engine = reopen(engine, &disk);
@@ -254,6 +256,7 @@ fn a_version_that_a_repair_brings_into_a_run_of_tombstones_is_counted() {
         write(&engine, [row]);
         counted(&engine).unwrap().objects
     };
+
     for id in 2..100 {
         put(key.row_of(at(id)), None);
     }

@@ -28,15 +28,16 @@ pub struct ScanCursor {
     after: Vec<u8>,
 }
 
-/// A key range to scan, and which of its rows are of interest (all of them if that is unknown).
+/// The end of a key range to scan, and which of its rows to return.
 struct ScanRange {
     which: RowFilter,
     to: Bound<Vec<u8>>,
 }
 
 impl Engine {
-    /// At most `examine` rows after `after`: object rows that may hold garbage, all rows of the buckets in `whole`, and part rows.
-    /// Objects come before parts, each in index key order. If the index has no lists yet, other object rows are included too.
+    /// Returns at most `examine` rows after `after`: object rows that may hold garbage, all rows of the buckets in `whole`, and
+    /// part rows. Objects come before parts, each in index key order. If the index has no lists yet, other object rows are
+    /// included too.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -54,6 +55,7 @@ impl Engine {
         });
         let mut found: Vec<WalkedRow> = Vec::new();
         let mut left = examine.max(1);
+
         loop {
             let ScanRange { which, to } = match place.table {
                 RowTable::Objects => stretch(&place.after, whole, has_lists),
@@ -64,10 +66,11 @@ impl Engine {
             };
             let from = Bound::Excluded(place.after.clone());
             let rows = store.rows_of(which, from, to.clone(), left)?;
-            // An empty stretch counts as one row examined.
+            // An empty range counts as one row examined, so that `examine` also bounds the number of ranges.
             let is_cut = rows.len() == left;
             left -= rows.len().max(1);
             let last = rows.last().map(|(key, _)| key.clone());
+
             for (bytes, row) in rows {
                 let Some(key) = row_key(place.table, &bytes) else {
                     return Err(store.doubt(index::doubt("a row's key is not valid")));
@@ -79,9 +82,11 @@ impl Engine {
                     state: row.state,
                 });
             }
+
             place = match (last.filter(|_| is_cut), to, place.table) {
                 (Some(after), _, table) => ScanCursor { table, after },
-                // A bare bucket id is never a row's key, so this skips nothing.
+                // Resume after the range's bound. That skips no row, because the bound is only a bucket id, which is never a
+                // row's key.
                 (None, Bound::Included(after) | Bound::Excluded(after), table) => {
                     ScanCursor { table, after }
                 }
@@ -102,7 +107,8 @@ impl Engine {
     }
 }
 
-/// The next stretch of object rows to scan.
+/// Returns the next range of object rows to scan: all rows of a bucket in `whole`, or else the possible garbage up to the next
+/// such bucket. Without lists, the range has all remaining rows.
 fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> ScanRange {
     let all = RowFilter::All(RowTable::Objects);
     if !has_lists {

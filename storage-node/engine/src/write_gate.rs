@@ -7,7 +7,7 @@ use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
-/// Stays open until a failure makes further writes untrustworthy.
+/// Decides whether a disk accepts writes. The gate stays open until a failure makes further writes untrustworthy.
 #[derive(Debug)]
 pub struct WriteGate {
     why: watch::Sender<Option<String>>,
@@ -33,7 +33,7 @@ impl WriteGate {
         self.shut(&format!("{why}; nothing is lost: restart the node"))
     }
 
-    /// Whether it was closed permanently.
+    /// Whether the gate was closed permanently, because written data may be lost.
     pub fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Acquire)
     }
@@ -54,7 +54,7 @@ impl WriteGate {
         }
     }
 
-    /// The reason, if it is closed.
+    /// Returns why the gate is closed, or `None` if it is open.
     pub fn why(&self) -> Option<String> {
         self.why.borrow().clone()
     }

@@ -3,8 +3,8 @@
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
 //!
-//! Huge pages that fall on whole pages of the file are written from where they are. Everything else is first copied into huge pages,
-//! because ordinary ones would slow the device down by more than the copy takes.
+//! A buffer that is already in huge pages, and lands on a page boundary of the file, is written as it is. Everything else is
+//! first copied into huge pages, because ordinary pages would slow the device down by more than the copy takes.
 
 use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
@@ -15,17 +15,18 @@ use std::path::Path;
 
 /// Offsets, lengths and buffers are multiples of this, which suits disks with sectors of 512 and of 4,096 bytes.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// The most that is copied for one write.
+/// The maximum number of bytes that are copied into huge pages for one system call.
 const COPIED_BYTES_MAX: usize = 4 << 20;
 /// A direct write waits for the device, which is not worthwhile below this size.
 const WRITE_MIN_BYTES: usize = 512 << 10;
 
-/// A second handle on a file. Its writes become durable with an fsync of the first.
+/// A second handle on a file, opened with `O_DIRECT`. An fsync of the file's ordinary handle also makes these writes durable.
 #[derive(Debug)]
 pub(super) struct DirectFile(File);
 
 impl DirectFile {
-    /// `None` if the file is too short to need one, or the system refuses. All writes then go through the cache.
+    /// Opens a file for direct writes. Returns `None` if the file is too short to benefit, or the system refuses. All writes then
+    /// go through the page cache.
     pub(super) fn open(path: &Path, len_bytes: u64) -> Option<Self> {
         if len_bytes < WRITE_MIN_BYTES as u64 {
             return None;
@@ -48,6 +49,7 @@ impl DirectFile {
         if pages.len() < WRITE_MIN_BYTES {
             return cached(offset, parts);
         }
+
         cached(offset, &cut(parts, 0..pages.start))?;
         let mut buffer = AlignedBuffer::to_overwrite(COPIED_BYTES_MAX)?;
         let mut in_place = huge_pages(offset, parts).into_iter().peekable();
@@ -74,18 +76,21 @@ impl DirectFile {
                 written => written?,
             }
         }
+
         cached(offset + pages.end as u64, &cut(parts, pages.end..len))
     }
 }
 
-/// Which of `len` bytes at `offset` fill whole pages of the file.
+/// Returns the part of a write of `len` bytes at `offset` that covers whole pages of the file, relative to the start of the
+/// write.
 fn whole_pages(offset: u64, len: usize) -> Range<usize> {
     let to_next_page = offset.wrapping_neg() % PAGE_BYTES as u64;
     let start = usize::try_from(to_next_page).map_or(len, |start| start.min(len));
     start..len - (len - start) % PAGE_BYTES
 }
 
-/// The whole huge pages that start a part and a page of the file, each run with its position in the parts' concatenation.
+/// Finds the bytes that can be written without a copy. A part qualifies if it starts on a huge page in memory and on a page in
+/// the file. Returns each such part's offset within the write, and its whole huge pages.
 fn huge_pages<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
     let mut end = 0;
     let runs = parts.iter().filter_map(|part| {
@@ -107,7 +112,7 @@ fn gather(parts: &[IoSlice<'_>], into: &mut [u8]) {
     }
 }
 
-/// A range of the parts' concatenation.
+/// Returns the slices that make up `range`, treating `parts` as one sequence of bytes.
 fn cut<'a>(parts: &'a [IoSlice<'_>], range: Range<usize>) -> Vec<IoSlice<'a>> {
     let mut at = 0;
     let within = parts.iter().filter_map(|part| {
@@ -156,6 +161,7 @@ mod tests {
         let mut read = vec![1; bytes.len()];
         // Brings the zeros into the page cache.
         file.read_exact_at(0, &mut read).unwrap();
+
         let mut at = 0;
         for len in lengths {
             let parts: Vec<_> = bytes[at..at + len]
@@ -165,6 +171,7 @@ mod tests {
             file.write_uncached_at(at as u64, &parts).unwrap();
             at += len;
         }
+
         file.sync().unwrap();
         file.read_exact_at(0, &mut read).unwrap();
         assert!(read == bytes);
@@ -180,7 +187,7 @@ mod tests {
         );
         blake3::Hasher::new().finalize_xof().fill(&mut chunk);
         let (gap, chunk) = (&other[..PAGE_BYTES - 512], &chunk[..]);
-        // The last three chunks start no page, and take more than one write.
+        // The last three chunks do not start on a page boundary, so they are copied, which takes more than one write.
         let parts = [gap, chunk, gap, chunk, &other[..7], chunk, chunk, chunk];
         let slices = parts.map(IoSlice::new);
         let starts = huge_pages(512, &slices).into_iter().map(|it| it.0);

@@ -66,6 +66,7 @@ impl FileHandleCache {
     fn close_down_to(&self, most: usize) {
         let mut closed = Vec::new();
         let mut open = self.open.lock();
+
         // Two passes, because each file may get a second chance.
         for _ in 0..2 * open.len() {
             if open.len() <= most {
@@ -78,6 +79,7 @@ impl FileHandleCache {
                 open.push_back(next);
                 continue;
             };
+
             if slot.stays_open {
                 continue;
             }
@@ -87,6 +89,7 @@ impl FileHandleCache {
                 closed.push(slot.file.take());
             }
         }
+
         drop(open);
         // Close outside the lock, because closing can be slow.
         drop(closed);
@@ -166,7 +169,7 @@ impl DiskFile for CachedFile {
         self.file()?;
         let mut slot = self.slot.lock();
         if slot.file.is_none() {
-            // It was evicted in the meantime.
+            // The cache has closed the file again since the call above.
             slot.file = Some(self.others.disk.open(&self.name)?);
         }
         slot.stays_open = true;
@@ -180,7 +183,8 @@ mod tests {
     use super::*;
     use crate::disk::simulated::SimulatedDisk;
 
-    /// Files that hold their own number, on a disk that lets `limit` of them be open.
+    /// Creates `count` files that each contain their own number. The cache keeps `most` of them open, and the disk allows
+    /// `limit`.
     fn files(count: u8, most: usize, limit: usize) -> (SimulatedDisk, Vec<Arc<dyn DiskFile>>) {
         let disk = SimulatedDisk::new(1);
         let few = FileHandleCache::new(Arc::new(disk.clone()), most);

@@ -69,7 +69,8 @@ pub trait Disk: Send + Sync + Debug {
     /// Any system error.
     fn total_bytes(&self) -> io::Result<u64>;
 
-    /// Whether the device says that it seeks. Only a hint: many virtual disks say so too. Does not block.
+    /// Whether the device reports that it is a spinning disk. This is only a hint, because many virtual disks report that too.
+    /// Does not block.
     fn is_rotational(&self) -> bool {
         false
     }
@@ -166,9 +167,11 @@ pub fn is_transient(error: &io::Error) -> bool {
     )
 }
 
-/// Makes a sync error permanent for [`is_transient`]: the system may have dropped what it could not write and report nothing next
-/// time, so a sync is never retried. An out-of-space error is left as it is, so a caller that continues after one must rewrite
-/// the same place before anything depends on it.
+/// Wraps the error of a failed sync so that it never counts as [transient](is_transient). A sync must not be retried: the system
+/// may have dropped the unwritten data, and report success next time.
+///
+/// An out-of-space error is returned unchanged. A caller that continues after one must write the same bytes again before anything
+/// depends on them.
 #[must_use]
 pub fn sync_failed(error: io::Error) -> io::Error {
     match is_full(&error) {
@@ -190,7 +193,7 @@ pub fn is_full(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// Trying again would say that all is well, and the bytes may be on no disk.
+    /// A retried sync could report success although the bytes never reached the disk.
     #[test]
     fn a_failed_sync_never_counts_as_passing() {
         let no_memory = || io::Error::from(io::ErrorKind::OutOfMemory);

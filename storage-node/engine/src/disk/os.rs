@@ -27,7 +27,8 @@ pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that are not part of a disk. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
 
-/// A removed file shrinks by one huge page at a time. A cut inside one would zero bytes that `sendfile` has left in a socket.
+/// The step by which a removed file is truncated: one huge page. Truncating inside a huge page would zero bytes that `sendfile`
+/// has queued on a socket.
 static FREED_AT_ONCE_BYTES: LazyLock<u64> = LazyLock::new(|| {
     const LARGEST_HUGE_PAGE_BYTES: u64 = 512 << 20;
     let told = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
@@ -78,6 +79,7 @@ impl OsDisk {
                 File::open(parent)?.sync_all()?;
             }
         }
+
         let lock = OpenOptions::new()
             .read(true)
             .write(true)
@@ -95,6 +97,7 @@ impl OsDisk {
                 error.into()
             }
         })?;
+
         let directory = File::open(folder)?;
         Ok(Self {
             is_rotational: ringfort_os::is_rotational(
@@ -118,7 +121,8 @@ impl OsDisk {
         Ok(self.folder.join(name))
     }
 
-    /// After a lazy unmount, the path leads below the mount point. The error is transient, because the disk has lost nothing.
+    /// Fails if the path no longer leads to the folder that was opened. After a lazy unmount, for example, it leads to the
+    /// underlying file system. The error is transient, because the disk has lost nothing.
     fn check_mounted(&self) -> io::Result<()> {
         let own = self.directory.metadata()?;
         match std::fs::metadata(&self.folder) {
@@ -213,13 +217,13 @@ pub(super) fn list_files(folder: &Path) -> io::Result<Vec<String>> {
 #[derive(Debug)]
 struct OsFile {
     file: Arc<File>,
-    /// Set only for new files, because the log never appends to any others.
+    /// The handle for direct writes. Only newly created files have one, because the log never appends to any others.
     direct: Option<DirectFile>,
 }
 
 impl OsFile {
     fn new(file: File, direct: Option<DirectFile>) -> io::Result<Self> {
-        // Keeps other handles from truncating the file when they close.
+        // The shared lock marks the file as in use, so that dropping another handle does not truncate it (see `free_in_steps`).
         flock(&file, FlockOperation::NonBlockingLockShared)?;
         let file = Arc::new(file);
         Ok(Self { file, direct })
@@ -228,7 +232,7 @@ impl OsFile {
 
 impl Drop for OsFile {
     fn drop(&mut self) {
-        // A range that is being sent shares the handle.
+        // Leave the file alone if a range that is still being sent shares this handle.
         if let Some(file) = Arc::get_mut(&mut self.file)
             && let Err(error) = free_in_steps(file)
         {
@@ -237,8 +241,8 @@ impl Drop for OsFile {
     }
 }
 
-/// Truncates a file that has no name and no other handle. Closing it would free all its blocks at once, and if the file system
-/// discards them on the spot, every sync on the device would wait for that.
+/// Gradually truncates a file that is unlinked and has no other handle. Just closing it would free all its blocks at once. If the
+/// file system discards freed blocks immediately, every sync on the device would wait for that.
 fn free_in_steps(file: &File) -> io::Result<()> {
     let facts = file.metadata()?;
     if facts.nlink() > 0 || flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -403,6 +407,7 @@ mod tests {
         let parts: Vec<IoSlice<'_>> = bytes.chunks(2).map(IoSlice::new).collect();
         file.write_all_at(100, &parts).unwrap();
         file.sync().unwrap();
+
         let mut back = vec![0; bytes.len()];
         disk.open("a")
             .unwrap()
@@ -414,11 +419,13 @@ mod tests {
             behind_the_end.unwrap_err().kind(),
             io::ErrorKind::UnexpectedEof
         );
-        // Just written, so no disk is waited for; where the file system cannot say, it is read as ever.
+
+        // The bytes were just written, so they are cached. But not every file system supports cache-only reads.
         let mut cached = vec![0; bytes.len()];
         assert!(!file.read_cached_at(100, &mut cached) || cached == bytes);
         assert!(!file.read_cached_at(101, &mut cached));
-        // As in the root of a file system.
+
+        // The root of a file system has this folder, which listings must omit.
         std::fs::create_dir(parent.path().join("disk/lost+found")).unwrap();
         assert_eq!(disk.list().unwrap(), ["a"]);
         disk.create("a", 0).unwrap_err();

@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A data folder. No node can start on it while this value lives, if it has a lock file.
+/// A data folder that is open for reading only. If it has a lock file, a shared lock keeps nodes from starting on it meanwhile.
 #[derive(Debug)]
 pub struct ReadOnlyDisk {
     folder: PathBuf,
@@ -20,7 +20,7 @@ pub struct ReadOnlyDisk {
 }
 
 impl ReadOnlyDisk {
-    /// Opens a folder, beside any other readers.
+    /// Opens a folder. Several readers may have it open at once.
     ///
     /// # Errors
     /// `WouldBlock` if a node is using the folder, or any other system error.
@@ -29,7 +29,7 @@ impl ReadOnlyDisk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened?),
         };
-        // A mounted backup may not support locks. No node runs on such a file system either.
+        // Ignore all errors but a conflict. A mounted backup may not support locks, but then no node can be running on it either.
         let locked = lock
             .as_ref()
             .map(|it| flock(it, FlockOperation::NonBlockingLockShared));

@@ -61,21 +61,21 @@ impl Random {
 struct FileContent {
     /// What readers see.
     current: Vec<u8>,
-    /// What a power loss leaves.
+    /// The contents that are certain to survive a power loss.
     synced: Vec<u8>,
     dirty: BTreeSet<usize>,
-    /// Its current and its synced names.
+    /// How many directory entries refer to the file, counting both the current and the synced directory.
     names: usize,
 }
 
-/// `Vec::resize` with zeros, which in an unoptimised build would take a call for each byte.
+/// Like `Vec::resize` with zeros, but fast in unoptimised builds, where `Vec::resize` makes a call for each byte.
 fn resize(bytes: &mut Vec<u8>, len: usize) {
     bytes.truncate(len);
     bytes.append(&mut vec![0; len - bytes.len()]);
 }
 
 impl FileContent {
-    /// Once its removal is synced, a file uses no space, even while it is open.
+    /// Returns the space that the file uses. Once its removal is synced, a file uses no space, even while it is open.
     fn used(&self) -> u64 {
         u64::from(self.names > 0) * self.current.len() as u64
     }
@@ -237,7 +237,7 @@ impl SimulatedState {
         Ok(())
     }
 
-    /// The process is gone, and its handles with it.
+    /// Simulates the end of the process: invalidates its handles, and clears the faults that were set up for it.
     fn end_life(&mut self) {
         self.life += 1;
         self.is_down = false;
@@ -259,7 +259,7 @@ impl SimulatedState {
     }
 }
 
-/// The disk. Clones are the same disk.
+/// An in-memory disk. Clones share the same contents.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
     world: Arc<Mutex<SimulatedState>>,
@@ -280,7 +280,8 @@ impl SimulatedDisk {
         self.world.lock().operations
     }
 
-    /// The power fails at the `n`th mutating operation from now (1 is the next), which may be partly applied.
+    /// Makes the power fail during a later mutating operation, which may be partly applied. `operations` counts from now: 1 is
+    /// the next.
     pub fn crash_after(&self, operations: u64) {
         let mut world = self.world.lock();
         world.crash_at = Some(world.operations + operations);
@@ -298,6 +299,7 @@ impl SimulatedDisk {
         let world = &mut *world;
         world.seed = world.seed.wrapping_add(1);
         let mut random = Random::new(world.seed);
+
         // Each unsynced creation or removal may or may not persist.
         let all: BTreeSet<String> = world
             .names
@@ -319,6 +321,7 @@ impl SimulatedDisk {
         }
         world.names = names.clone();
         world.synced_names = names;
+
         for content in world.inodes.values_mut() {
             content.crash(&mut random);
         }
@@ -364,7 +367,7 @@ impl SimulatedDisk {
             .insert(name.to_owned(), bytes);
     }
 
-    /// The `n`th mutating operation from now (1 is the next) fails with EIO, and may be partly applied.
+    /// Makes a later mutating operation fail with EIO; it may be partly applied. `operations` counts from now: 1 is the next.
     pub fn fail_after(&self, operations: u64) {
         let mut world = self.world.lock();
         world.fail_at = Some(world.operations + operations);
@@ -381,7 +384,7 @@ impl SimulatedDisk {
         self.world.lock().reads
     }
 
-    /// Limits how many files a process may have open at once; `None`: no limit.
+    /// Limits how many files a process may have open at once. `None` means no limit.
     pub fn set_files_max(&self, most: Option<usize>) {
         self.world.lock().files_max = most;
     }
@@ -398,7 +401,7 @@ impl SimulatedDisk {
         self.world.lock().opened
     }
 
-    /// Limits the total size of all files; `None`: no limit.
+    /// Limits the total size of all files. `None` means no limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.world.lock().capacity = bytes;
     }
@@ -433,7 +436,7 @@ impl SimulatedDisk {
         Some(world.inodes.get(inode)?.current.clone())
     }
 
-    /// A copy of the whole disk as it is synced now: what a power loss that keeps nothing else would leave.
+    /// Returns a copy of the disk with only its synced contents, as after a power loss that drops every unsynced write.
     #[must_use]
     pub fn copy_of_synced(&self) -> Self {
         let world = self.world.lock();

@@ -18,9 +18,9 @@ use tokio::sync::watch;
 
 /// The time between two ticks.
 pub const TICK: Duration = Duration::from_secs(1);
-/// How many times longer than others a [`IoKind::Bulk`] may take.
+/// An [`IoKind::Bulk`] call may take this many times as long as other calls before the disk counts as hung.
 const BULK_FACTOR: u64 = 10;
-/// How often a thread that waits in place checks whether to give up.
+/// How often a thread that waits for an offloaded call checks whether the disk has been declared hung.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 thread_local! {
@@ -38,14 +38,14 @@ pub enum IoKind {
     Bulk,
 }
 
-/// What the last tick found.
+/// Whether a disk responds, as of the watchdog's last tick.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskCondition {
     Responsive,
-    /// Reads may still work, as on a frozen file system.
+    /// A write does not return. Reads may still work, as on a frozen file system.
     WritesHang,
     ReadsHang,
-    /// Its files cannot be reached, for this reason.
+    /// The disk's files cannot be reached, for the given reason.
     Missing(String),
 }
 
@@ -74,7 +74,7 @@ pub struct Watchdog {
 #[derive(Debug, Default)]
 struct State {
     now: u64,
-    /// How many calls are unfinished, by the tick at which they are overdue.
+    /// The number of calls in progress, by their deadline (a tick) and their kind.
     calls: BTreeMap<(u64, IoKind), usize>,
     /// For how many ticks the write queue has not moved.
     stalled_ticks: u64,
@@ -101,7 +101,7 @@ impl Watchdog {
         })
     }
 
-    /// Makes a call to the disk on this thread.
+    /// Runs a disk call on this thread, and tracks it so that a tick notices if it takes too long.
     pub fn watch<T>(&self, kind: IoKind, call: impl FnOnce() -> T) -> T {
         let allowed = match kind {
             IoKind::Read | IoKind::Other => self.limit_ticks,
@@ -162,12 +162,13 @@ impl Watchdog {
         found.ok().and_then(|it| it.reason()).unwrap_or_default()
     }
 
-    /// How many calls of async tasks are in progress on other threads.
+    /// Returns how many calls [`Self::offload`] currently has running on other threads.
     pub(crate) fn offloaded(&self) -> usize {
         self.offloaded.load(Ordering::Relaxed)
     }
 
-    /// Runs work that waits for the disk. Within [`in_task`] another thread runs it, so that this one can give up.
+    /// Runs work that waits for the disk. Inside [`in_task`], the work runs on another thread, so that the calling thread can
+    /// stop waiting if the disk hangs.
     ///
     /// # Errors
     /// If this thread has given up ([`is_abandoned`]). The work may still complete.
@@ -178,10 +179,12 @@ impl Watchdog {
         if !is_in_task() {
             return Ok(wait_in_place(work));
         }
+
         let abandoned = || io::Error::new(io::ErrorKind::TimedOut, "the disk hangs");
         if self.condition() == DiskCondition::ReadsHang {
             return Err(abandoned());
         }
+
         let (watchdog, (sender, result)) = (Arc::clone(self), mpsc::sync_channel(1));
         self.offloaded.fetch_add(1, Ordering::Relaxed);
         spawn_blocking(move || {
@@ -191,6 +194,7 @@ impl Watchdog {
             // The receiver may have given up.
             drop(sender.send(watchdog.watch(IoKind::Read, work)));
         });
+
         wait_in_place(|| {
             loop {
                 match result.recv_timeout(CHECK_EVERY) {
@@ -204,7 +208,8 @@ impl Watchdog {
     }
 }
 
-/// Runs work for an async task that must not wait for a hung disk for ever.
+/// Runs `work` and marks this thread as belonging to an async task meanwhile. Disk reads inside `work` are then handed to another
+/// thread, and fail if the disk hangs.
 pub(crate) fn in_task<T>(work: impl FnOnce() -> T) -> T {
     let before = IS_IN_TASK.replace(true);
     let _reset = OnDrop(|| IS_IN_TASK.set(before));

@@ -1,4 +1,4 @@
-//! A disk whose every call is known to its [`Watchdog`].
+//! Wraps a disk so that its [`Watchdog`] sees every call.
 
 use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
@@ -85,7 +85,7 @@ impl Disk for WatchedDisk {
 }
 
 impl WatchedFile {
-    /// Charges a call to the job that makes it, if the disk spins.
+    /// Runs `call`. On a spinning disk, charges its time to the budget of the calling background job, if any.
     fn charged<T>(&self, bytes: usize, call: impl FnOnce() -> T) -> T {
         let disk = Account::current().and_then(|_| self.disk.upgrade());
         let Some(disk) = disk.filter(|it| it.is_rotational()) else {

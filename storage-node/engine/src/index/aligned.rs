@@ -5,8 +5,8 @@
 //! group := 65,536 checksums, 4 bytes each ‖ up to 65,536 blocks of 4096 bytes
 //! ```
 //!
-//! The checksums stay in memory, and reach the disk with their blocks' sync. redb overwrites only free blocks, so a torn page of
-//! checksums still has those of all live ones.
+//! The checksums are kept in memory, and written just before the sync of their blocks. A torn page of checksums is harmless: redb
+//! overwrites only free blocks, so the old and the new page agree on every live block.
 
 use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize, trailer};
 use crate::disk::DiskFile;
@@ -21,7 +21,7 @@ const SUM_PAGES: usize = 64;
 const GROUP_BLOCKS: usize = SUM_PAGES * SUMS_PER_PAGE;
 const GROUP_PAGES: usize = SUM_PAGES + GROUP_BLOCKS;
 
-/// Shows an aligned file as the blocks with trailers that [`super::redb_file`] reads and writes.
+/// Adapts an aligned file to the layout that [`super::redb_file`] expects, in which each block is followed by its checksum.
 #[derive(Debug)]
 pub(super) struct AlignedFile {
     file: Arc<dyn DiskFile>,
@@ -30,9 +30,9 @@ pub(super) struct AlignedFile {
 
 #[derive(Debug)]
 struct Checksums {
-    /// By block, in whole pages.
+    /// The checksum of each block, padded with zeros to a whole page of checksums.
     all: Vec<[u8; 4]>,
-    /// The blocks written since the last sync.
+    /// The blocks written since the last sync, whose checksums are not yet in the file.
     unwritten: BTreeSet<usize>,
 }
 
@@ -51,7 +51,8 @@ fn blocks_in(file: &dyn DiskFile) -> io::Result<usize> {
     Ok(pages / GROUP_PAGES * GROUP_BLOCKS + (pages % GROUP_PAGES).saturating_sub(SUM_PAGES))
 }
 
-/// Tries twice. A place that cannot be read while the end of the file can is damaged.
+/// Reads the magic or checksums, retrying once. If the retry fails although the end of the file is readable, the device works, so
+/// the error is reported as damage.
 fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Result<()> {
     file.read_exact_at(offset, into).or_else(|_| {
         file.read_exact_at(file.len()?.saturating_sub(1), &mut [0])?;
@@ -61,7 +62,8 @@ fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Resul
 }
 
 impl AlignedFile {
-    /// Checks the blocks of one page of checksums against what is on the disk. `None` past the end.
+    /// Reads one piece of the file (the blocks that one page of checksums covers), and returns whether all its blocks are intact.
+    /// Returns `None` if the piece lies past the end of the file.
     pub(super) fn is_piece_whole(&self, piece: usize) -> io::Result<Option<bool>> {
         let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
         let count = blocks_in(&*self.file)?.saturating_sub(first);
@@ -77,18 +79,19 @@ impl AlignedFile {
         let are_whole = blocks.all(|((number, it), sum)| {
             trailer(number as u64, it).starts_with(sum)
                 || (sum == [0; 4] && it == [0; DATA_LEN])
-                // redb also writes after a commit's last sync. Nothing durable refers to those blocks.
+                // Accept blocks whose checksums are not on disk yet. redb writes some after a commit's last sync, and nothing
+                // durable refers to them.
                 || self.checksums.lock().unwritten.contains(&number)
         });
         Ok(Some(are_whole && magic == MAGIC))
     }
 
-    /// Makes an empty file an aligned one. redb's first sync makes that durable.
+    /// Marks an empty file as aligned by writing the magic. redb's first sync makes the magic durable.
     pub(super) fn format(file: &dyn DiskFile) -> io::Result<()> {
         file.write_all_at(0, &[IoSlice::new(&MAGIC)])
     }
 
-    /// `None` if the file has the older format.
+    /// Opens an aligned file and loads its checksums. Returns `None` if the file has the older format.
     pub(super) fn open(file: &Arc<dyn DiskFile>) -> io::Result<Option<Arc<Self>>> {
         let mut magic = [0; MAGIC.len()];
         if file.len()? >= MAGIC.len() as u64 {
@@ -128,7 +131,8 @@ impl AlignedFile {
         Ok(())
     }
 
-    /// Must precede each sync. Readers do not wait for it.
+    /// Writes the pages of checksums that have changed. Call this before each sync. It holds no lock while writing, so readers do
+    /// not wait.
     pub(super) fn write_checksums(&self) -> io::Result<()> {
         let unwritten = std::mem::take(&mut self.checksums.lock().unwritten);
         let pages = unwritten.into_iter().map(|it| it - it % SUMS_PER_PAGE);
@@ -155,7 +159,7 @@ impl DiskFile for AlignedFile {
         self.read_with((offset, into), read).is_ok()
     }
 
-    /// Takes each block as two parts: its bytes and its trailer.
+    /// Writes whole blocks. `parts` must alternate between a block's bytes and its trailer.
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let first = to_usize(offset / BLOCK_LEN as u64)?;
         for (number, block) in (first..).zip(parts.chunks_exact(2)) {
@@ -183,7 +187,8 @@ impl DiskFile for AlignedFile {
         self.file.set_len(block_at(blocks))?;
         let mut checksums = self.checksums.lock();
         checksums.unwritten.retain(|it| *it < blocks);
-        // New blocks lose the checksums of any that were cut off, or they would pass for wiped ones.
+        // Reset the checksums of the added blocks. With a checksum left over from before a truncation, a new block of zeros would
+        // look like data that was wiped.
         checksums.all.truncate(before);
         let pages = (before..blocks).filter(|it| *it == before || it.is_multiple_of(SUMS_PER_PAGE));
         checksums.unwritten.extend(pages);

@@ -18,32 +18,34 @@ pub struct ChunkEntry {
     pub partition: PartitionId,
     pub epoch: Epoch,
     pub(crate) sequence: u64,
-    /// The record that has its bytes.
+    /// The record that holds the chunk's bytes.
     pub(crate) location: Location,
-    /// Its own record, if it is a link. The record at `location` was then written for another chunk.
+    /// The link's own record, if this chunk is a link. `location` then points at the record of the chunk whose bytes it shares.
     pub(crate) link: Option<Location>,
-    /// The digest and the owner, as in the record. With them, garbage collection reads no segment, and can judge a chunk whose
-    /// record is damaged. The first release does not write them, and ignores them.
+    /// A copy of the digest and owner from the chunk's record. It lets garbage collection work without reading segments, even if
+    /// the record is damaged. The first release neither writes nor reads this field.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
 
 impl ChunkEntry {
-    /// The higher rank wins. Compaction replaces a link with a whole chunk of the same sequence.
+    /// Orders two entries for one chunk: the higher rank wins. At equal sequence numbers a whole chunk beats a link, because
+    /// compaction keeps the number when it replaces a link with a whole chunk.
     pub(crate) const fn rank(&self) -> (u64, bool) {
         (self.sequence, self.link.is_none())
     }
 
-    /// The record that names this chunk.
+    /// Returns the record that was written for this chunk id. For a link, that is the link's record, not its target.
     pub(crate) fn own_record(&self) -> Location {
         self.link.unwrap_or(self.location)
     }
 
-    /// The records that it keeps alive.
+    /// Returns the records that this entry keeps live: the one with the bytes, and the link's own record if there is one.
     pub(crate) fn records(&self) -> impl Iterator<Item = Location> + use<> {
         std::iter::once(self.location).chain(self.link)
     }
 
-    /// Its record as a whole chunk. `None` only for an entry of the first release.
+    /// Returns the log entry that stores this chunk whole, rather than as a link. Returns `None` if the first release indexed the
+    /// chunk, because it stored no digest and owner.
     pub(crate) fn to_whole(&self, id: ChunkId) -> Option<Entry> {
         let (digest, owner) = self.described.clone()?;
         Some(Entry::Chunk {
@@ -55,7 +57,7 @@ impl ChunkEntry {
         })
     }
 
-    /// Its record, if that is a link at `at`.
+    /// Reconstructs the log entry of a link. Returns `None` unless this chunk is a link whose own record is at `at`.
     pub(crate) fn link_at(&self, id: ChunkId, at: Location) -> Option<Entry> {
         let (digest, owner) = self.described.clone().filter(|_| self.link == Some(at))?;
         Some(Entry::Link {

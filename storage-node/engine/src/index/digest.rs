@@ -1,4 +1,4 @@
-//! Sums over the rows and chunks of each partition, which replicas compare (`ring`'s merkle).
+//! Checksums over the rows and chunks of each partition, which replicas compare (see the `merkle` module of `ring`).
 //!
 //! Updated with every change to the index. A checkpoint writes the sums of the partitions that it touches.
 //!
@@ -17,18 +17,18 @@ use ringfort_ring::merkle::{LEAVES, Leaves, Term, chunk_term, row_leaf, row_term
 use ringfort_types::id::ChunkId;
 use ringfort_wire::message::{STRIPES, stripe_of};
 
-/// The trees of one partition on one disk.
+/// The checksums of one partition's rows and chunks on one disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Digest {
     pub rows: Leaves,
     pub chunks: Leaves,
 }
 
-/// The trees of all partitions on one disk.
+/// The checksums of all partitions on one disk.
 #[derive(Clone, Debug)]
 pub struct Digests {
     trees: PartitionMap<Box<Digest>>,
-    /// How often each stripe's trees have changed since the disk was opened.
+    /// For each stripe (a fixed group of partitions), how often its checksums have changed since the disk was opened.
     changes: Vec<u64>,
 }
 
@@ -46,7 +46,8 @@ impl Digests {
         &self.changes
     }
 
-    /// Every change goes through here. Sweeps would overlook one that is not counted.
+    /// Returns a partition's digest for updating, and counts the change. Every update must use this method: the comparison of
+    /// replicas would overlook a change that is not counted.
     fn change(&mut self, partition: PartitionId) -> &mut Digest {
         self.changes[stripe_of(partition)] += 1;
         self.trees.entry(partition).or_default()
@@ -59,7 +60,7 @@ impl Digests {
             .unwrap_or_default()
     }
 
-    /// The leaves among `wanted` that hold anything, in the trees that `tree` picks.
+    /// Returns the leaves among `wanted` that are not empty. `tree` selects the leaves of either rows or chunks.
     pub fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         let occupied = wanted.iter().filter_map(|(partition, mask)| {
             let mask = mask & tree(self.trees.get(partition)?).occupied();
@@ -95,7 +96,7 @@ impl Digests {
     }
 }
 
-/// The leaf of a row, by its index key.
+/// Returns the leaf (hash bucket) that a row's index key belongs to.
 pub(crate) fn leaf(table: RowTable, key: &[u8]) -> usize {
     row_leaf(&tagged(table, key))
 }

@@ -29,7 +29,7 @@ pub struct SegmentEntry {
     pub end: u64,
     pub live_bytes: u64,
     pub(crate) first_sequence: u64,
-    /// The part of `live_bytes` that is removals.
+    /// The part of `live_bytes` taken by records of removals.
     pub(crate) removal_bytes: u64,
 }
 
@@ -45,20 +45,20 @@ pub struct TableCounts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CheckpointFacts {
     pub disk_id: DiskId,
-    /// Every record before it is in the index, and synced.
+    /// The log position up to which all records are synced and in the index.
     pub position: Position,
     pub(crate) next_sequence: u64,
     pub counts: TableCounts,
-    /// A rebuild is unfinished.
+    /// Whether this checkpoint was written in the middle of a rebuild of the index.
     pub(crate) is_rebuilding: bool,
-    /// Zero if 0.4.0 or an earlier release wrote it. They ignore it.
+    /// Identifies this checkpoint. Is zero in checkpoints of release 0.4.0 and earlier, which neither write nor read it.
     pub(crate) stamp: Stamp,
 }
 
-/// Tells a checkpoint from all others, even those of a copy of its disk.
+/// Identifies a checkpoint uniquely, even among clones of one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stamp {
-    /// Random for each start of the disk.
+    /// A random id, chosen each time the disk is opened.
     pub(crate) run: [u8; 16],
     /// Rises with each checkpoint of an index.
     pub(crate) number: u64,

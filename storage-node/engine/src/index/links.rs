@@ -1,4 +1,5 @@
-//! Links in the index, by the record that they share. No segment says which links point into it, so compaction and scrubs ask here.
+//! The index's table of links (chunks that share another chunk's bytes), sorted by the record that they point at. A segment does
+//! not know which links point into it, so compaction and scrubs look them up here.
 //!
 //! ```text
 //! key := segment 8, offset 8 (both big-endian), chunk id 16
@@ -19,7 +20,8 @@ pub struct LinkKey {
 }
 
 impl LinkKey {
-    /// Sorts between the links to earlier records and the links to this one: records are aligned, so none begins a byte earlier.
+    /// Returns a key that sorts just before all links to `target`. It uses the offset one byte earlier, where no record can begin
+    /// because records are aligned.
     pub(crate) fn before(target: Position) -> Self {
         let offset = target.offset.saturating_sub(1);
         Self {
@@ -28,7 +30,7 @@ impl LinkKey {
         }
     }
 
-    /// `None` unless the chunk is a link.
+    /// Returns a chunk's key in the table of links, or `None` if the chunk is not a link.
     pub(crate) fn of(id: ChunkId, chunk: &ChunkEntry) -> Option<Self> {
         let target = chunk.location.position;
         chunk.link.map(|_| Self { target, id })
@@ -60,14 +62,14 @@ impl LinkKey {
     }
 }
 
-/// A chunk has changed; `old` is its value in the table of chunks.
+/// Updates the table of links after a chunk has changed. `old` is the chunk's previous encoded entry.
 pub(super) fn update(
     links: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
     id: ChunkId,
     old: Option<&[u8]>,
     new: Option<&ChunkEntry>,
 ) -> Result<(), redb::Error> {
-    // A damaged value leaves its link listed. Readers skip that, and the next scrub finds it.
+    // If the old entry is damaged, its link stays in the table. Readers skip such stale links, and the next scrub finds them.
     let old = old.and_then(|old| ChunkEntry::decode(&id.0, old).ok());
     if let Some(link) = old.and_then(|old| LinkKey::of(id, &old)) {
         links.remove(&link.encode()[..])?;

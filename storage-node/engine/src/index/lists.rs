@@ -1,6 +1,6 @@
-//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, the object rows that may
-//! hold garbage, and those that mention uploads. They let comparisons, garbage collection and listings of uploads find what they
-//! need without a full scan.
+//! The index's secondary lists. They hold the keys in each leaf (hash bucket) of a partition, the object rows that may hold
+//! garbage, and the rows that mention uploads. With them, comparisons, garbage collection and listings of uploads need no full
+//! scan.
 //!
 //! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
 //! checkpoint is written without them, as the first release does, they are stale: they are then ignored, removed and rebuilt
@@ -34,7 +34,7 @@ pub(super) const PROGRESS: &[u8] = b"";
 
 type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
-/// What is listed.
+/// The table that an entry comes from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ListKind {
     Object = 0,
@@ -55,7 +55,7 @@ impl From<RowTable> for ListKind {
     }
 }
 
-/// One leaf of a partition's tree.
+/// One of the 32 hash buckets into which a partition's keys are divided for comparing replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leaf {
     pub partition: PartitionId,
@@ -92,7 +92,7 @@ impl Leaf {
         })
     }
 
-    /// The key of an entry.
+    /// Returns the key under which this leaf lists a row's or chunk's `key`.
     pub(super) fn key(&self, key: &[u8]) -> Vec<u8> {
         let partition = self.partition.0.to_be_bytes();
         [&partition[..], &[self.leaf, self.kind as u8], key].concat()
@@ -122,9 +122,9 @@ pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(Vec<u8>, Ballot), Ind
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeafEntry {
     pub leaf: Leaf,
-    /// The key in its own table.
+    /// The entry's key in the table of objects, parts or chunks.
     pub key: Vec<u8>,
-    /// Zero for a chunk.
+    /// The row's ballot, or zero for a chunk.
     pub ballot: Ballot,
 }
 
@@ -144,19 +144,19 @@ pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
     is_bare(state) || overrides_rows(state)
 }
 
-/// Whether an object's row holds no object. Checks only the start of its encoded `KeyState`: the version, then
-/// that option.
+/// Whether a key's row holds no current object. Looks only at the second byte of the encoded `KeyState`, which follows the format
+/// version and is the tag of the optional object.
 pub fn is_bare(state: &[u8]) -> bool {
     matches!(state, [_, 0, ..])
 }
 
-/// The table that a scan of the index is in, and its last key. `None` at the end.
+/// How far a scan of the index has come: its current table, and the last key read. Is `None` once the scan has finished.
 pub(crate) type ScanPosition = Option<(ListKind, Vec<u8>)>;
 
 /// How far the lists have been built, or the sums counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BuildProgress {
-    /// The checkpoint that they were written with. Empty if there is none yet.
+    /// The encoded checkpoint with which the lists or sums were last written. Empty if there is none yet.
     pub(super) checkpoint: Vec<u8>,
     pub(super) reached: ScanPosition,
 }
@@ -173,7 +173,7 @@ impl BuildProgress {
     pub(super) fn is_whole(stored: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
         match (stored.and_then(Self::decode), checkpoint) {
             (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
-            // Nothing was ever written.
+            // An index without a checkpoint is empty, so its lists are complete.
             (_, None) => true,
             (None, Some(_)) => false,
         }
@@ -192,7 +192,7 @@ impl BuildProgress {
         add_checksum(PROGRESS, to)
     }
 
-    /// `None` if this release does not understand the format. The lists are then rebuilt.
+    /// Decodes the stored progress. Returns `None` if it is damaged or has another version, and the lists are then rebuilt.
     pub(super) fn decode(stored: &[u8]) -> Option<Self> {
         let mut from = FieldReader(strip_checksum(PROGRESS, stored).ok()?);
         let [version, kind] = from.array()?;
@@ -212,8 +212,8 @@ impl BuildProgress {
 /// The lists, during a write transaction.
 pub(super) struct ListWriter<'t> {
     leaves: Table<'t>,
-    /// Entries to be added to `leaves`. Rows come in key order, which scatters them over all leaves; sorted first,
-    /// they read and write each page once.
+    /// Entries to insert into `leaves` at the end. Rows arrive in key order, which scatters them over all leaves. Sorting them
+    /// first means that each page is read and written only once.
     added: Vec<(Vec<u8>, Vec<u8>)>,
     bare: Table<'t>,
     uploads: Table<'t>,
@@ -221,7 +221,7 @@ pub(super) struct ListWriter<'t> {
 }
 
 impl<'t> ListWriter<'t> {
-    /// `None` if the lists are stale, because a checkpoint was written without them.
+    /// Opens the lists for updating. Returns `None` if the lists are stale, because a checkpoint was written without them.
     pub(super) fn open(transaction: &'t WriteTransaction) -> Result<Option<Self>, redb::Error> {
         let checkpoint = get(&transaction.open_table(META)?, CHECKPOINT)?;
         let said = get(&transaction.open_table(LEAVES)?, PROGRESS)?;
@@ -272,7 +272,8 @@ impl<'t> ListWriter<'t> {
         Ok(false)
     }
 
-    /// A row has changed; `old` and `new` are its values in the table.
+    /// Updates the lists after a row has changed. `old` is its previous encoded value, and `new` is the new row with its
+    /// encoding.
     pub(super) fn set_row(
         &mut self,
         (table, key): (RowTable, &[u8]),
@@ -285,6 +286,7 @@ impl<'t> ListWriter<'t> {
                 (partition, ballot) == (row.partition, row.ballot)
             })
         };
+
         if let Some((partition, _, state)) = old {
             if new.is_none_or(|(row, _)| row.partition != partition) {
                 let entry = Leaf::of(table.into(), key, partition).key(key);
@@ -301,10 +303,12 @@ impl<'t> ListWriter<'t> {
                 self.uploads.remove(key)?;
             }
         }
+
         let Some((row, value)) = new else {
             return Ok(());
         };
-        // Compaction changes only a row's location. A row that is not listed yet will be listed later.
+        // Leave the leaf alone if only the row's location has changed, as in compaction. If the lists are still being built and
+        // lack this row, the build adds it later.
         if !is_as_before(row) {
             self.add_to_leaf(table, key, row);
         }
@@ -317,7 +321,7 @@ impl<'t> ListWriter<'t> {
         self.added.push((entry, ballot));
     }
 
-    /// Copies a row to the lists of whole rows that it belongs in.
+    /// Copies a row into the lists `bare` and `uploads`, if it belongs there.
     fn copy_row(
         &mut self,
         table: RowTable,
@@ -334,7 +338,7 @@ impl<'t> ListWriter<'t> {
         Ok(())
     }
 
-    /// A chunk has changed; `old` is its value in the table.
+    /// Updates the lists after a chunk has changed. `old` is its previous encoded entry.
     pub(super) fn set_chunk(
         &mut self,
         id: ChunkId,
@@ -344,7 +348,7 @@ impl<'t> ListWriter<'t> {
         let old = old.and_then(partition_of);
         let new = new.map(|chunk| chunk.partition);
         if old == new {
-            // Only its location changed. A chunk that is not listed yet will be listed later.
+            // The chunk stays in the same leaf. If the lists are still being built and lack this chunk, the build adds it later.
             return Ok(());
         }
         if let Some(partition) = old {
@@ -390,6 +394,7 @@ impl<'t> ListWriter<'t> {
         if !has_room {
             return Ok(false);
         }
+
         if let Some((kind, after)) = lists.progress.reached.take() {
             let last = match kind {
                 ListKind::Object => {
@@ -405,12 +410,14 @@ impl<'t> ListWriter<'t> {
                 (None, ListKind::Chunk) => None,
             };
         }
+
         let has_more = lists.progress.reached.is_some();
         lists.close(&checkpoint)?;
         Ok(has_more)
     }
 
-    /// Returns the last key listed, or `None` at the end of the table.
+    /// Adds up to `entries` rows to the lists, starting after `after`. Returns the last key listed, or `None` at the end of the
+    /// table.
     fn add_rows(
         &mut self,
         transaction: &WriteTransaction,

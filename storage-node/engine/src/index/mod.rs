@@ -1,7 +1,8 @@
-//! The index: where everything was at the last checkpoint, behind a trait. [`table`] holds later changes in memory.
+//! The index file, behind a trait. It maps keys to their records in the log, as of the last checkpoint. [`table`] holds later
+//! changes in memory.
 //!
-//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`](IndexError::Doubt), which leads to a rebuild of the
-//! index from the segments alone.
+//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`](IndexError::Doubt), which leads
+//! to a rebuild of the index from the segments alone.
 
 mod aligned;
 pub(crate) mod chunks;
@@ -49,9 +50,9 @@ use sums::StoredSums;
 /// Why the index cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IndexError {
-    /// It may be wrong and must be rebuilt.
+    /// The index may be wrong, and must be rebuilt.
     Doubt(String),
-    /// No space for its next state. The last one is intact.
+    /// There is no space for the write. The last checkpoint is intact.
     Full,
     /// A sync of the index failed.
     Sync(String),
@@ -62,10 +63,10 @@ pub enum IndexError {
 
 /// How many attempts are made when errors are transient.
 pub(crate) const TRIES: u32 = 8;
-/// Bytes of entries that are copied in one piece.
+/// How many bytes of entries one step copies when the index is copied to a new file.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
-/// Entries that are [listed](lists) in one piece.
+/// How many entries one step adds or removes when the [lists] are rebuilt.
 pub(crate) const LISTED_AT_ONCE: usize = 20_000;
 
 /// A range of rows in key order.
@@ -78,7 +79,7 @@ pub enum RowList {
     Bare,
     /// Rows that [mention uploads](ringfort_wire::glance::mentions_uploads).
     Uploads,
-    /// Rows that [hold events](ringfort_wire::glance::has_outbox). This one is complete even while the others are not.
+    /// Rows that [hold events](ringfort_wire::glance::has_outbox). Unlike the other lists, this list is always complete.
     Outboxes,
 }
 
@@ -99,7 +100,7 @@ pub trait Snapshot: Send {
     fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError>;
     /// Whether the [lists] are complete.
     fn has_lists(&self) -> Result<bool, IndexError>;
-    /// A leaf's entries: their table keys, in order, and ballots.
+    /// Returns the keys and ballots that one leaf (hash bucket) lists, in key order.
     fn leaf(
         &self,
         leaf: Leaf,
@@ -119,11 +120,11 @@ pub trait Snapshot: Send {
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
-    /// The sums, and whether they belong to the last checkpoint.
+    /// Returns the stored usage totals, and whether the last checkpoint wrote them. If it did not, they are stale.
     fn sums(&self) -> Result<(StoredSums, bool), IndexError>;
-    /// `None` in an index that never saw a checkpoint.
+    /// Returns the last checkpoint, or `None` if none was ever written.
     fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError>;
-    /// Whether the snapshot has ended, in which case reads may return data from another one.
+    /// Whether the index file has been reopened since this snapshot was taken. Its pages may then have been overwritten.
     fn is_over(&self) -> bool;
 }
 
@@ -136,7 +137,7 @@ pub struct IndexBatch<'a> {
     pub digests: Vec<(PartitionId, Digest)>,
     /// The segments that the table touches. `None` removes one from the list.
     pub segments: Vec<(u64, Option<SegmentEntry>)>,
-    /// The sums that have changed. Without them, the stored ones go stale.
+    /// The usage totals that have changed. With `None`, the stored totals become stale.
     pub(crate) sums: Option<StoredSums>,
     pub checkpoint: CheckpointFacts,
     /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
@@ -145,9 +146,9 @@ pub struct IndexBatch<'a> {
 
 /// A durable index.
 pub trait Index: Send + Sync + Debug {
-    /// Never waits for a writer.
+    /// Takes a snapshot for reading. Never waits for a writer.
     fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError>;
-    /// A row, as of the last finished checkpoint or a later one. Never waits for a writer.
+    /// Returns a row, as of the last finished checkpoint or a later one. Never waits for a writer.
     fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
     /// Like [`Self::row`], for a chunk.
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
@@ -163,20 +164,21 @@ pub trait Index: Send + Sync + Debug {
     /// Copies the next piece of the index to a new file, which finally replaces the old one. Returns whether there is more to do.
     /// Checkpoints continue meanwhile and are included in the copy. Blocks.
     fn renew_on(&self) -> Result<bool, IndexError>;
-    /// Chooses the place and format of later copies, and abandons an unfinished one.
+    /// Sets the folder and format of the copies that [`Self::renew_on`] makes from now on. Abandons an unfinished copy.
     fn renew_into(&self, place: IndexPlace);
     fn place(&self) -> IndexPlace;
-    /// Whether the blocks in this piece of the file match their checksums, free ones too. `None` past its end.
+    /// Returns whether all blocks in one piece of the file, including free ones, match their checksums. Returns `None` if the
+    /// piece lies past the end of the file.
     fn is_piece_whole(&self, piece: usize) -> Option<bool>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;
-    /// [Prefetches](prefetch) sorted entries, or all of a small index. Blocks.
+    /// [Prefetches](prefetch) the given entries, which must be sorted. With `None`, reads the whole file if it is small. Blocks.
     fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError>;
     /// Abandons an unfinished copy.
     fn stop_renewal(&self);
 }
 
-/// The index of a disk that no engine has open. Writes nothing.
+/// Opens a snapshot of the index of a disk that no engine has open. Writes nothing.
 pub(crate) fn inspect(disk: &dyn Disk) -> Result<Box<dyn Snapshot>, IndexError> {
     const CACHE_BYTES: usize = 4 << 20;
     let file = disk

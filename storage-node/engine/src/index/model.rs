@@ -1,7 +1,7 @@
 //! Tests random checkpoints, long-lived snapshots and a copy in progress, on a disk that may fail any call or lose power.
 //!
-//! A held snapshot returns the same data or reports that it has ended. A new one shows all of the last successful checkpoint, or
-//! all of one that failed after it. A transient error is never a doubt.
+//! A snapshot that is held keeps returning the same data, or reports that it has ended. A new snapshot shows one whole
+//! checkpoint: the last successful one, or a later one that reported failure. A transient error is never reported as damage.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// What rows hold, by key, and the number of the checkpoint.
+/// The contents of an index: the state of each row by key, and the number of the checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Said {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -39,6 +39,7 @@ fn row(tag: u64, len: usize) -> RowEntry {
         meta_len: 1,
         payload_len: 1,
     };
+
     let mut state = vec![tag.to_le_bytes()[0]; len];
     if let Some(head) = state.get_mut(1) {
         *head = u8::from(!tag.is_multiple_of(3));
@@ -49,6 +50,7 @@ fn row(tag: u64, len: usize) -> RowEntry {
         // No object, and one open upload.
         *start = [1, 0, 1];
     }
+
     RowEntry {
         partition: PartitionId(1),
         epoch: Epoch(1),
@@ -59,12 +61,13 @@ fn row(tag: u64, len: usize) -> RowEntry {
     }
 }
 
-/// The lists say what the table of rows says, or that they do not say it.
+/// Asserts that the lists agree with `rows`. Returns `false`, and checks nothing, if the lists are marked as incomplete.
 fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<bool, IndexError> {
     let all = (Bound::Unbounded, Bound::Unbounded);
     if !snapshot.has_lists()? {
         return Ok(false);
     }
+
     let mut listed = BTreeSet::new();
     for leaf in 0..32 {
         let leaf = Leaf {
@@ -78,6 +81,7 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
         }
     }
     assert!(listed.iter().eq(rows.iter().map(|(key, _)| key)));
+
     let bare = rows.iter().filter(|(_, row)| may_hold_garbage(&row.state));
     let listed = snapshot.listed_rows(RowList::Bare, all, usize::MAX)?;
     assert!(listed.iter().eq(bare));
@@ -111,15 +115,15 @@ struct Run {
     disk: SimulatedDisk,
     random: Random,
     index: RedbIndex,
-    /// What the index says.
+    /// The contents that the index has now.
     said: Said,
-    /// What it is to say next, and what has changed for that.
+    /// The contents that the index should have after the next checkpoint. `table` holds the changes that lead there.
     wanted: Said,
     table: Memtable,
     held: Vec<(Box<dyn Snapshot>, Said)>,
 }
 
-/// How often each thing happened that a run is for.
+/// Counts the situations that the runs are meant to cover.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Happened {
     checkpoints: u64,
@@ -163,7 +167,7 @@ impl Run {
         }
     }
 
-    /// Something that may go wrong in what is done next.
+    /// Randomly sets up a fault for the next operation: a full disk, a failed write or failed reads.
     fn disturb(&mut self) {
         match self.random.below(8) {
             0 | 1 => {
@@ -176,7 +180,7 @@ impl Run {
         }
     }
 
-    /// `false`: a sync has failed, after which nobody trusts the disk.
+    /// Returns `false` if a sync has failed, after which the disk cannot be trusted. Panics if the index reports damage.
     fn is_trusted<T>(&self, result: &Result<T, IndexError>) -> bool {
         if let Err(IndexError::Doubt(why)) = result {
             panic!("seed {}: {why}", self.seed);
@@ -219,6 +223,7 @@ impl Run {
             sums: None,
             with_lists: true,
         };
+
         let written = write(&self.index, &mut changes);
         if written.is_ok() {
             happened.checkpoints += 1;
@@ -230,7 +235,8 @@ impl Run {
         self.is_trusted(&written)
     }
 
-    /// What a new moment says, once the disk answers: the last checkpoint, or the one that failed.
+    /// Lets the disk work again, and asserts that a new snapshot shows either the last successful checkpoint or the one that
+    /// failed. Returns `false` if a sync fails.
     fn look(&mut self) -> bool {
         self.disk.set_capacity(None);
         self.disk.fail_next_reads(0);
@@ -265,7 +271,7 @@ impl Run {
             });
     }
 
-    /// `false`: that was the end.
+    /// Performs one random action. Returns `false` if a failed sync has ended the run.
     fn step(&mut self, happened: &mut Happened) -> bool {
         self.change();
         if self.random.chance(1, 3) {
@@ -276,12 +282,13 @@ impl Run {
                 return false;
             }
             happened.listed += u64::from(listed == Ok(true));
-            // It may have been over before what was to fail.
+            // Cancel the fault, in case the operation finished before reaching it.
             self.disk.fail_after(u64::MAX / 2);
             if !self.look() {
                 return false;
             }
         }
+
         match self.random.below(10) {
             0..4 => {
                 self.disturb();
@@ -329,7 +336,7 @@ impl Run {
             _ => {
                 happened.cuts += 1;
                 self.disk.crash_after(1 + self.random.below(20));
-                // Whatever they say: the power goes.
+                // The results do not matter, because the power is about to fail.
                 drop(self.index.renew_on());
                 self.checkpoint(happened);
                 self.held.clear();
@@ -337,12 +344,13 @@ impl Run {
                 self.index = open(&self.disk, &mut self.random);
             }
         }
+
         self.read_held(happened);
         self.look()
     }
 }
 
-/// Every read goes to the disk, or none.
+/// Opens the index, at random either without a cache or with one that holds everything.
 fn open(disk: &SimulatedDisk, random: &mut Random) -> RedbIndex {
     let cache_bytes = if random.chance(1, 2) { 0 } else { 1 << 20 };
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -350,7 +358,7 @@ fn open(disk: &SimulatedDisk, random: &mut Random) -> RedbIndex {
     RedbIndex::open(place, cache_bytes).unwrap()
 }
 
-/// An earlier release writes rows, and not the lists.
+/// An earlier release updates the rows but not the lists, which leaves the lists stale.
 #[test]
 fn lists_that_another_release_left_behind_are_made_anew() {
     let mut run = Run::new(1);
@@ -371,7 +379,7 @@ fn lists_that_another_release_left_behind_are_made_anew() {
     assert!(run.checkpoint_by(first, &mut happened) && !has_lists(&run));
     run.change();
     assert!(run.checkpoint_by(this, &mut happened) && !has_lists(&run));
-    // Changes come before and behind what is listed so far.
+    // Keep changing rows during the rebuild, both before and after the key that it has reached.
     while run.index.list_on(5, true).unwrap() {
         run.change();
         assert!(run.checkpoint_by(this, &mut happened));

@@ -1,4 +1,4 @@
-//! Pins the forms that the index and its inventory gained with feature level 5.
+//! Compares the stored forms that feature level 5 added to the index and the inventory with golden bytes.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -33,6 +33,7 @@ fn the_bytes_are_pinned() {
         segments: vec![4, 5],
     };
     pins.add_bytes("inventory", "moved", &inventory.encode());
+
     let checkpoint = CheckpointFacts {
         disk_id: DiskId([3; 16]),
         position: Position {
@@ -53,6 +54,7 @@ fn the_bytes_are_pinned() {
         "stamped",
         &checkpoint.encode(tables::CHECKPOINT),
     );
+
     for (name, bucket) in [("usage", Some(BUCKET)), ("size", None)] {
         let (key, value) = sums::encode(
             (bucket, PartitionId(1)),
@@ -77,10 +79,12 @@ fn aligned_blocks_have_their_places_on_both_sides_of_a_groups_end() {
     AlignedFile::format(&*raw).unwrap();
     let open = || RedbFile::open(&raw, &Arc::default()).unwrap();
     let file = open();
+
     for blocks in [0, 1, 65_537, 65_535, 65_536, 65_537] {
         file.set_len(blocks * PAGE).unwrap();
         assert_eq!(open().len().unwrap(), blocks * PAGE);
     }
+
     file.write(65_535 * PAGE, &[7; 8_192]).unwrap();
     file.sync_data().unwrap();
     for (block, sum_at, page) in [

@@ -1,4 +1,5 @@
-//! Where a disk's index is: among its segments, or in a folder on a faster device. A move ends when the first file is removed.
+//! Where a disk's index is stored: beside its segments, or in a folder on a faster device. A move to that folder takes effect
+//! when the file beside the segments is removed.
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct IndexPlace {
     pub(crate) folder: Arc<dyn Disk>,
-    /// Whether the folder is apart from the segments.
+    /// Whether the index has its own folder, rather than sharing that of the segments.
     pub(crate) is_moved: bool,
     /// Whether new files are [aligned](super::aligned).
     pub(crate) is_aligned: bool,
@@ -32,7 +33,7 @@ impl IndexPlace {
         }
     }
 
-    /// Where the index of a closed disk is, or will be rebuilt, and whether its file exists.
+    /// Returns where the index of a closed disk is, or will be rebuilt, and whether its file exists.
     pub(crate) fn find(
         disk: &Arc<dyn Disk>,
         options: &EngineOptions,
@@ -58,14 +59,16 @@ pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
     }
     disk.create(DOUBT_NAME, 0)?;
     if had_inventory {
-        // An empty one lets that start build the index in its own folder: the disk may have no room for it.
+        // Leave an empty inventory. Only a disk with an inventory builds its index in the separate index folder, and the data
+        // disk may have no room for the index.
         Inventory::default().write(disk).map_err(io::Error::other)?;
     }
     disk.sync_directory()
 }
 
 impl Engine {
-    /// Whether opening this disk needs [`EngineOptions::index_folder`], or a rebuild. Blocks.
+    /// Whether the disk's index has moved to a separate folder. Opening the disk then needs [`EngineOptions::index_folder`], or a
+    /// rebuild. Blocks.
     ///
     /// # Errors
     /// `Io` if a system call fails.
@@ -73,8 +76,9 @@ impl Engine {
         Ok(Inventory::read(disk)?.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
     }
 
-    /// Gives the disk an inventory and an aligned index, which moves to [`EngineOptions::index_folder`]. Needs feature level 5.
-    /// Does nothing if that is done, or while it would fill the disk.
+    /// Upgrades the disk to the formats of feature level 5: writes an inventory, and converts the index to aligned blocks. Also
+    /// moves the index to [`EngineOptions::index_folder`], if set. Does nothing if the disk is already upgraded, or lacks the
+    /// space.
     ///
     /// # Errors
     /// As [`Engine::renew_index`].
@@ -87,7 +91,7 @@ impl Engine {
 }
 
 impl Store {
-    /// Returns whether the index is to be copied.
+    /// Writes the inventory, and chooses the index's new folder and format. Returns whether the index must now be copied.
     fn begin_upgrade(&self) -> Result<bool, EngineError> {
         let wanted = IndexPlace::new(&self.disk, self.options.index_folder.as_ref(), true);
         let (len, is_aligned) = self.reading(|| self.index.file_facts())?;
@@ -100,7 +104,7 @@ impl Store {
             return Ok(false);
         }
         self.gate.check()?;
-        // Even a write that fails may leave an inventory, which must then be kept up to date.
+        // Set the inventory in memory first: even a failed write may leave one on disk, which must then be kept up to date.
         self.inventory.lock().get_or_insert_default().is_index_moved = wanted.is_moved;
         self.update_inventory()?;
         let synced = self.disk.sync_directory();
@@ -109,7 +113,8 @@ impl Store {
         self.prefetch_all().map(|()| !is_there)
     }
 
-    /// Whether the index's lists may use space. They give way to compaction if they share its disk.
+    /// Whether there is room for the index's optional lists. If the index shares the data disk, `free_min_bytes` must be free,
+    /// because compaction needs the last space more.
     pub(crate) fn has_room_for_lists(&self, free_min_bytes: u64) -> bool {
         self.ask_free_bytes() >= free_min_bytes || self.index.place().is_moved
     }

@@ -1,5 +1,5 @@
-//! Brings the pages of many entries into memory before they are used one by one. A disk that can choose among requests seeks less,
-//! and reads a small file whole in the time of a few hundred seeks.
+//! Loads the pages of many index entries into memory before they are used one by one. A spinning disk seeks less when it can
+//! reorder many concurrent requests. A small file is simply read whole, which takes as long as a few hundred seeks.
 
 use super::lists::{Leaf, ListKind, partition_of};
 use super::redb_handle::DatabaseHandle;
@@ -10,25 +10,26 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use std::sync::Arc;
 
-/// Lookups in flight, and the size of the sample that tells whether the index is cold.
+/// The number of concurrent lookups. It is also the number of entries that are sampled to see whether the index is cached.
 const AT_ONCE: usize = 32;
 /// The largest file that is read whole.
 pub(crate) const SMALL_INDEX_BYTES: u64 = 512 << 20;
-/// Reading so much in order is clearly cheaper than a seek.
+/// Reading this many bytes sequentially is clearly cheaper than one seek.
 const BYTES_PER_SEEK: u64 = 256 << 10;
 
-/// An entry that is about to be used: its table, its key, and how.
+/// An entry that is about to be used: its table, its key, and whether it will be read or written.
 pub(crate) type WantedEntry<'a> = (ListKind, &'a [u8], Access);
 
 #[derive(Clone, Copy, Debug)]
 pub enum Access {
     Read,
-    /// With the partition and ballot that its leaf will list, if any.
+    /// The entry will be written with this partition and ballot, or removed if the value is `None`.
     Write(Option<(PartitionId, Ballot)>),
 }
 
 impl DatabaseHandle {
-    /// Does next to nothing if the index is in memory, or on a disk that does not seek. `entries` are sorted.
+    /// Loads the pages of `entries`, which must be sorted. Stops after a small sample if reads are fast, as on a cached index or
+    /// an SSD.
     pub(super) fn prefetch(
         self: &Arc<Self>,
         entries: &[WantedEntry<'_>],
@@ -36,6 +37,7 @@ impl DatabaseHandle {
         if entries.len() < 2 * AT_ONCE {
             return Ok(());
         }
+
         let (snapshot, share) = (&self.begin_read()?, entries.len().div_ceil(AT_ONCE));
         let is_cold = |skipped| {
             let before = self.slow_reads();
@@ -47,25 +49,26 @@ impl DatabaseHandle {
             }
             Ok::<_, IndexError>(false)
         };
-        // Memory may be too small to keep the whole file.
+        // Sample again after reading the whole file, because memory may be too small to keep all of it.
         if !is_cold(0)? || (self.read_whole(entries.len()) && !is_cold(share / 2)?) {
             return Ok(());
         }
+
         std::thread::scope(|scope| {
-            // The entries of a thread that cannot start are read when they are used.
+            // Ignore a thread that fails to start. Its entries are then read when they are used.
             let threads = Vec::from_iter(entries.chunks(share).flat_map(|entries| {
                 let run = move || entries.iter().try_for_each(|it| touch(snapshot, it));
                 std::thread::Builder::new().spawn_scoped(scope, crate::budget::inherit(run))
             }));
-            // One damaged page makes the other threads fail with transient errors.
+            // Prefer an error that reports damage, because one damaged page makes the other threads fail with transient errors.
             let errors = threads.into_iter().filter_map(|it| it.join().ok()?.err());
             let worst = errors.max_by_key(|it| matches!(it, IndexError::Doubt(_)));
             worst.map_or(Ok(()), Err)
         })
     }
 
-    /// Reads the file in order if that beats so many lookups, and returns whether it did. Errors are left to those lookups: a bad
-    /// block may be free.
+    /// Reads the whole file into the page cache if that is cheaper than `lookups` seeks, and returns whether it did. Errors are
+    /// not reported: a bad block may be unused, and otherwise a later lookup reports it.
     pub(super) fn read_whole(&self, lookups: usize) -> bool {
         const PIECE_BYTES: usize = 1 << 20;
         let most = SMALL_INDEX_BYTES.min(BYTES_PER_SEEK.saturating_mul(lookups as u64));

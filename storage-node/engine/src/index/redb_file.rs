@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A read that takes so long has waited for a seek or a network.
+/// A read that takes at least this long has waited for a seek or a network.
 const SLOW_READ: Duration = Duration::from_micros(500);
 pub(super) const DATA_LEN: usize = 4096;
 const TRAILER_LEN: usize = 8;
@@ -41,10 +41,11 @@ pub(super) enum AccessMode {
     Writes,
 }
 
-/// One redb instance's hold on a file. Its opener ends it here, and learns more about a failed call than redb reports.
+/// One redb instance's permission to use a file, which the engine can restrict or revoke. It also records why calls failed, in
+/// more detail than redb reports.
 #[derive(Debug)]
 pub(super) struct FileLease {
-    /// Never held during a call, so that nobody waits here for a hung disk.
+    /// The calls in progress. The lock is released during each call, so that a hung disk cannot block other threads on it.
     calls: Mutex<ActiveCalls>,
     finished: Condvar,
     has_failed: AtomicBool,
@@ -138,7 +139,7 @@ impl FileLease {
 #[derive(Debug)]
 pub(super) struct RedbFile {
     pub(super) file: Arc<dyn DiskFile>,
-    /// The same file, if it is aligned.
+    /// The same object as `file`, if the index has the aligned format.
     pub(super) aligned: Option<Arc<AlignedFile>>,
     pub(super) hold: Arc<FileLease>,
 }
@@ -179,7 +180,7 @@ pub(super) fn to_usize(number: u64) -> io::Result<usize> {
     usize::try_from(number).map_err(|_| io::ErrorKind::InvalidInput.into())
 }
 
-/// The blocks that a range of redb's bytes touches, and where in the first it begins.
+/// Maps a range of redb's bytes to blocks. Returns the first block, the number of blocks, and the offset within the first block.
 fn blocks_of(offset: u64, len: usize) -> io::Result<(u64, usize, usize)> {
     let block = DATA_LEN as u64;
     let skip = to_usize(offset % block)?;
@@ -217,7 +218,7 @@ impl RedbFile {
         let at = first * BLOCK_LEN as u64;
         if !self.file.read_cached_at(at, &mut blocks) {
             let began = Instant::now();
-            // Row lookups may run on an async thread.
+            // A row lookup may run on an async thread, so tell the runtime that this read blocks.
             wait_in_place(|| self.file.read_exact_at(at, &mut blocks))?;
             let slow = u64::from(began.elapsed() >= SLOW_READ);
             self.hold.slow_reads.fetch_add(slow, Ordering::Relaxed);
@@ -234,7 +235,7 @@ impl RedbFile {
         Ok(bytes)
     }
 
-    /// Whether the disk responds at all. If it does, an unreadable block is permanently bad.
+    /// Whether blocks other than `bad` can be read. If so, the device works, and that block is damaged.
     fn reads_elsewhere(&self, bad: u64) -> bool {
         const PLACES: u64 = 8;
         let Ok(len) = self.file.len() else {
@@ -319,7 +320,8 @@ impl StorageBackend for RedbFile {
     }
 }
 
-/// The file for a second redb with an empty cache: it reads what is on the disk, and its writes never reach it.
+/// A view of the index file for a second redb instance, which starts with an empty cache. Reads come from the disk, and writes
+/// stay in memory.
 #[derive(Debug)]
 pub(super) struct RedbFileReread {
     file: RedbFile,
@@ -392,7 +394,7 @@ mod tests {
     use super::*;
     use tokio::sync::mpsc;
 
-    /// A file of which a read waits until somebody lets it through. It panics rather than block an async thread.
+    /// A file whose reads block until the test sends a message. A read panics if it would block an async thread.
     #[derive(Debug)]
     struct Slow(Mutex<mpsc::UnboundedReceiver<()>>);
 

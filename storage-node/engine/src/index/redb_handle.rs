@@ -1,8 +1,8 @@
 //! One open redb instance on the index file. It ends with the first failed call: redb then gives up on the file, and readers
 //! continue with the next instance.
 //!
-//! redb does not check what it reads and panics on some damage: every value carries our checksum, and every call is
-//! fenced, so that damage becomes a doubt and never takes the process down.
+//! redb does not check what it reads, and panics on some damage. So every value carries our checksum, and every call catches
+//! panics. Damage then leads to a rebuild of the index, and never takes the process down.
 
 use super::aligned::AlignedFile;
 use super::digest;
@@ -25,7 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Runs a redb call, turning a panic into a doubt.
+/// Runs a redb call, and turns a panic into [`IndexError::Doubt`].
 pub(super) fn fenced<T>(
     what: &str,
     run: impl FnOnce() -> Result<T, IndexError>,
@@ -55,7 +55,8 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
 }
 
 pub(super) struct DatabaseHandle {
-    /// `None` during a commit, and replaced after it. Dropped before the database.
+    /// The tables that are kept open for lookups. Is `None` during a commit, and replaced after it. This field comes first so
+    /// that it is dropped before the database.
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     pub(super) file: Arc<dyn DiskFile>,
@@ -65,7 +66,7 @@ pub(super) struct DatabaseHandle {
 }
 
 impl DatabaseHandle {
-    /// Opens a file, initialising it if it is empty: as an aligned one, if `aligns` is set.
+    /// Opens an index file. An empty file is initialised, in the aligned format if `aligns` is set.
     pub(super) fn open(
         file: Arc<dyn DiskFile>,
         cache_bytes: usize,
@@ -129,7 +130,7 @@ impl DatabaseHandle {
         })
     }
 
-    /// Tables for a single lookup. They reflect every finished commit.
+    /// Returns tables that reflect every finished commit. Use them for one lookup only.
     pub(super) fn open_tables(&self) -> Arc<OpenTables> {
         let shared = self.open_tables.read().clone();
         shared.unwrap_or_default()
@@ -141,7 +142,7 @@ impl DatabaseHandle {
             let lists = match changes.with_lists {
                 true => ListWriter::open(transaction)?,
                 false => {
-                    // Free their space in the file for the primary tables.
+                    // Remove some of the lists' entries, so that the primary tables can reuse their space in the file.
                     ListWriter::clear(transaction, LISTED_AT_ONCE)?;
                     None
                 }
@@ -164,7 +165,7 @@ impl DatabaseHandle {
         })
     }
 
-    /// Writes entries as they are.
+    /// Inserts already encoded entries into a table, in one commit.
     pub(super) fn insert(
         &self,
         table: Definition,
@@ -231,7 +232,8 @@ impl DatabaseHandle {
 impl Drop for DatabaseHandle {
     fn drop(&mut self) {
         if self.leaves_no_trace || self.hold.access() < AccessMode::Writes {
-            // Skip redb's cleanup, which nobody needs.
+            // Revoke access to the file, so that redb skips its cleanup on drop. Those writes would be discarded or refused
+            // anyway.
             self.end();
         }
     }
@@ -287,6 +289,7 @@ fn write_changes(
             }
         }
     }
+
     let mut chunks = transaction.open_table(tables::CHUNKS)?;
     let mut listed_links = transaction.open_table(tables::LINKS)?;
     for (id, chunk) in &changes.table.chunks {
@@ -300,16 +303,19 @@ fn write_changes(
             lists.set_chunk(*id, old, chunk.as_ref())?;
         }
     }
+
     let mut facts = transaction.open_table(tables::FACTS)?;
     for (key, fact) in &changes.facts {
         let key = encode_fact_key(*key);
         facts.insert(&key[..], &fact.encode(&key)[..])?;
     }
+
     let mut digests = transaction.open_table(tables::DIGESTS)?;
     for (partition, digest) in &changes.digests {
         let key = digest::encode_key(*partition);
         digests.insert(&key[..], &digest.encode(&key)[..])?;
     }
+
     let mut segments = transaction.open_table(tables::SEGMENTS)?;
     for (number, segment) in &changes.segments {
         let key = number.to_be_bytes();
@@ -318,6 +324,7 @@ fn write_changes(
             None => segments.remove(&key[..])?,
         };
     }
+
     let checkpoint = changes.checkpoint.encode(CHECKPOINT);
     let mut meta = transaction.open_table(tables::META)?;
     meta.insert(CHECKPOINT, &checkpoint[..])?;

@@ -24,13 +24,13 @@ pub(crate) const RENEWED_NAME: &str = "index-renewed";
 /// Lock order: `writing`, `renewal`, `handle`.
 pub(crate) struct RedbIndex {
     place: RwLock<IndexPlace>,
-    /// Where copies go. It does not change during one.
+    /// The folder and format for the next copy of the index. It does not change while a copy is in progress.
     target: RwLock<IndexPlace>,
     cache_bytes: usize,
     /// Held while writing or opening the file.
     writing: Mutex<()>,
     renewal: Mutex<Option<IndexRewrite>>,
-    /// `None` after a failed call, until the file is reopened.
+    /// The open database. Is `None` after a failed call, until the file is reopened.
     handle: RwLock<Option<Arc<DatabaseHandle>>>,
 }
 
@@ -43,7 +43,7 @@ impl std::fmt::Debug for RedbIndex {
 impl RedbIndex {
     /// Opens the file, or creates an empty one.
     pub(crate) fn open(place: IndexPlace, cache_bytes: usize) -> Result<Self, IndexError> {
-        // Only here: a file that vanishes later must not pass for an empty index.
+        // Create the file only here, never when reopening: a file that vanishes later must not be taken for an empty index.
         create_if_missing(&*place.folder).map_err(failed("open its file"))?;
         let index = Self {
             target: RwLock::new(place.clone()),
@@ -119,7 +119,8 @@ impl RedbIndex {
         }
     }
 
-    /// Replaces the file with a complete copy. Takes the locks under which the copy has got every checkpoint, and no other begins.
+    /// Replaces the index file with a complete copy. The caller hands over the locks `writing` and `renewal`, which ensure that
+    /// the copy misses no checkpoint and that no other copy begins.
     fn replace_by(
         &self,
         renewed: DatabaseHandle,
@@ -142,7 +143,7 @@ impl RedbIndex {
             before.end_writes();
         }
         let synced = source.folder.sync_directory();
-        // Closing the old file frees it, and checkpoints need not wait for that.
+        // Release the locks first. Closing the old file frees its blocks, and checkpoints need not wait for that.
         drop((locks, before));
         synced.map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
     }
@@ -202,7 +203,8 @@ impl Index for RedbIndex {
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
-        // No piece may bring this checkpoint into the copy first: derived tables are updated from the values that it replaces.
+        // Pause any copy of the index until it has received this checkpoint. The copy updates its derived tables from the old
+        // values, so it must not pick up the new values from the index first.
         let mut renewal = self.renewal.lock();
         let written = handle.write(changes);
         if written.is_err() {
@@ -266,7 +268,8 @@ impl Index for RedbIndex {
         let _writing = self.writing.lock();
         let file = self.handle_to_read().ok().and_then(|it| it.aligned.clone());
         let checked = file.and_then(|it| it.is_piece_whole(piece).ok());
-        // Only a walk tells whether an error matters, or a block of zeros in the older format.
+        // Report a read error, or a file in the older format, as not whole. Only a walk of the trees can tell whether an
+        // unreadable block, or a block of zeros in that format, is in use.
         checked.unwrap_or(Some(false))
     }
 
@@ -292,7 +295,8 @@ impl Index for RedbIndex {
 
 impl Drop for RedbIndex {
     fn drop(&mut self) {
-        // A reader is still active, and could otherwise keep reading after the next process has taken over the file.
+        // If a reader is still active, revoke its access. It could otherwise keep reading after the next process has taken over
+        // the file.
         if let Some(handle) = self.handle.get_mut()
             && Arc::strong_count(handle) > 1
         {

@@ -23,7 +23,8 @@ use std::sync::Arc;
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
     handle: Arc<DatabaseHandle>,
-    /// The same snapshot in the writing instance. Holding it keeps its pages from being overwritten.
+    /// If this snapshot belongs to a second redb instance, the matching snapshot of the main instance. Holding that keeps the
+    /// main instance from overwriting the pages that are read here.
     held: Option<Box<Self>>,
 }
 
@@ -36,7 +37,7 @@ pub(super) struct Page {
     pub(super) is_last: bool,
 }
 
-/// The entry of a key, in a table that may not exist yet. Call it inside [`fenced`].
+/// Looks up a key in a table that may not exist yet. Call this inside [`fenced`], because redb may panic.
 pub(super) fn look_up<T>(
     table: Option<&ReadTable>,
     key: &[u8],
@@ -63,7 +64,7 @@ impl RedbSnapshot {
         self
     }
 
-    /// `None` if no checkpoint has created the table yet.
+    /// Opens a table. Returns `None` if no checkpoint has created the table yet.
     pub(super) fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
         match self.transaction.open_table(definition) {
             Ok(table) => Ok(Some(table)),
@@ -107,7 +108,7 @@ impl RedbSnapshot {
         })
     }
 
-    /// About `bytes_max` bytes of verified entries, starting after `after`.
+    /// Returns about `bytes_max` bytes of verified entries, starting after `after`.
     pub(super) fn page(
         &self,
         definition: Definition,
@@ -123,6 +124,7 @@ impl RedbSnapshot {
                     is_last: true,
                 });
             };
+
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
             let range = table.range::<&[u8]>((from, Bound::Unbounded));
             for item in range.map_err(failed("read a range"))? {
@@ -138,6 +140,7 @@ impl RedbSnapshot {
                     });
                 }
             }
+
             Ok(Page {
                 entries,
                 is_last: true,

@@ -98,7 +98,7 @@ impl IndexRewrite {
     }
 }
 
-/// Downgrades an error in the copy, which leaves the index itself unaffected.
+/// Turns an error in the copy into a transient one, because the index itself is unaffected. `Full` stays as it is.
 fn of_the_copy(error: IndexError) -> IndexError {
     match error {
         IndexError::Full => IndexError::Full,

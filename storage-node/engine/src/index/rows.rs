@@ -113,13 +113,13 @@ pub(crate) fn part_key(
     .concat()
 }
 
-/// Extracts the key of an object, or of an older version's row, from a key of `objects`. `None` if it is invalid.
+/// Extracts the key of an object, or of an older version's row, from a key of `objects`. Returns `None` if it is invalid.
 fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     let key = bytes.get(size_of::<BucketId>()..)?;
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)
 }
 
-/// Like [`object_of`], but reuses the allocation for an object's own key.
+/// Like [`object_of`], but reuses the allocation unless the key belongs to an older version.
 pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     if bytes.get(size_of::<BucketId>()..)?.contains(&0) {
         return object_of(&bytes);
@@ -128,7 +128,7 @@ pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     ObjectKey::parse(String::from_utf8(bytes).ok()?)
 }
 
-/// Decodes a table's key into a register. `None` if it is invalid.
+/// Decodes a table's key into a register. Returns `None` if it is invalid.
 pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
     let mut from = FieldReader(bytes);
     let bucket = BucketId(from.array()?);

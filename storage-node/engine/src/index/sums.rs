@@ -1,4 +1,5 @@
-//! The [sums](crate::sums) in the index. Like the [lists](super::lists), they name the checkpoint that they were written with.
+//! Stores the [usage totals](crate::sums) in the index. Like the [lists](super::lists), they record the checkpoint that wrote
+//! them, so that stale totals can be recognised.
 //!
 //! ```text
 //! key := partition 4 ‖ bucket 16, or nothing for the partition's records      value := objects 8, bytes 8 ‖ crc32c
@@ -12,7 +13,8 @@ use crate::usage::UsageDelta;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::BucketId;
 
-/// A bucket's usage in a partition, or without a bucket, the bytes of the partition's live records.
+/// Identifies a total. With a bucket, it is that bucket's usage in the partition. Without one, it is the size of all the
+/// partition's live records.
 pub(crate) type SumKey = (Option<BucketId>, PartitionId);
 
 #[derive(Debug, Default)]

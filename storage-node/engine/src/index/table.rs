@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The approximate overhead of an entry, excluding its key and state.
 const ENTRY_BYTES: usize = 200;
 
-/// The changes. `None` means removed, and hides the entry in the index file.
+/// The index changes since the last checkpoint. A value of `None` marks a removal, and hides the entry in the index file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memtable {
     pub objects: BTreeMap<Vec<u8>, Option<RowEntry>>,
@@ -28,7 +28,7 @@ pub(crate) struct Memtable {
     pub digests: BTreeSet<PartitionId>,
     /// Segments whose entries have changed, or that are gone.
     pub segments: BTreeSet<u64>,
-    /// Sums that have changed.
+    /// The usage totals that have changed.
     pub sums: BTreeSet<SumKey>,
     bytes: usize,
 }

@@ -15,15 +15,15 @@ pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
 pub(super) const SUMS: Definition = TableDefinition::new("sums");
 pub(super) const META: Definition = TableDefinition::new("meta");
-/// Copies of the object rows that hold unpublished events. Unlike the lists, it is always complete: it is asked every second, and
-/// no release that ignores it can read such a row.
+/// Copies of the object rows that hold unpublished events. This table is queried every second, so unlike the lists it is never
+/// dropped. Older releases cannot leave it stale, because those that ignore it cannot read such rows.
 pub(super) const OUTBOXES: Definition = TableDefinition::new("outboxes");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
-/// All tables except the lists. A copy needs each table complete before those that are derived from it.
+/// All tables except the lists, in the order in which they are copied. Each table must precede those that are derived from it.
 pub(super) const ALL: [Definition; 10] = [
     OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, SUMS, META,
 ];

@@ -1,7 +1,7 @@
-//! Turns the links into a segment into whole chunks, so that they survive it.
+//! Before a segment is deleted, rewrites each link that points into it as a whole chunk.
 //!
-//! Each keeps its sequence, like any copy. Links count at full size towards their segment's live bytes, so compaction has already
-//! weighed this work, and free space has left room for it.
+//! The chunk keeps the link's sequence number, like any copy. A link counts at full size towards the live bytes of its target's
+//! segment, so both the choice of segment and the free space already allow for this work.
 
 use super::{Compactor, InFlight, read_whole};
 use crate::index::doubt;
@@ -28,10 +28,12 @@ impl Compactor {
                 in_flight.wait(&self.queue, drive)?;
                 return Ok(Some(after));
             }
+
             after = link;
             let Some(whole) = chunk.to_whole(link.id) else {
                 return Err(self.store.doubt(doubt("a link has no owner")));
             };
+
             // The links to one record follow each other, so it is read once.
             last_read.take_if(|(target, _)| *target != link.target);
             let (_, read) = last_read
@@ -42,7 +44,8 @@ impl Compactor {
                     in_flight.bytes += chunk.location.record_len();
                     report.bytes_copied += chunk.location.record_len();
                 }
-                // The link stays live here, so the end of the copy reports it and keeps the segment.
+                // Skip the link. It still points into this segment, so the check at the end of the copy reports it and keeps the
+                // segment.
                 Err(EngineError::Corrupt { .. }) => {}
                 Err(error) => return Err(error.clone()),
             }
@@ -50,6 +53,7 @@ impl Compactor {
                 in_flight.wait(&self.queue, drive)?;
             }
         }
+
         in_flight.wait(&self.queue, drive)?;
         Ok(None)
     }

@@ -2,7 +2,7 @@
 //!
 //! While an older segment holds a removed row, only the removal's record keeps an index rebuild from bringing it back. Unreadable
 //! bytes may have been such records, and nothing identifies them. So every row that is in an older segment but not in the index
-//! is removed again. Chunks are skipped: one that comes back is garbage that names its owner, which is how it is found.
+//! is removed again. Chunks are skipped: if one comes back, garbage collection deletes it again.
 
 use super::{Compactor, InFlight};
 use crate::recovery::io_failure;
@@ -17,8 +17,10 @@ use std::sync::Arc;
 const ROWS_A_PIECE: usize = 10_000;
 
 impl Compactor {
-    /// Scans at most one of the segments before `victim`, starting at `from`. Later segments hold nothing that was removed before
-    /// they began. Returns where to resume, or `None` at the end.
+    /// Writes new removals for the removed rows that older segments still hold, in case the originals were in the damaged segment
+    /// `victim`. Later segments cannot hold such rows.
+    ///
+    /// Scans at most one segment, starting at `from`. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
         &self,
         victim: u64,
@@ -34,6 +36,7 @@ impl Compactor {
         let Some(segment) = next else {
             return Ok(None);
         };
+
         let is_begun = segment.number == from.segment;
         let offset = if is_begun { from.offset } else { 0 };
         let mut scanner = Scanner::new(&segment, offset, false).map_err(cannot())?;
@@ -53,6 +56,7 @@ impl Compactor {
                 }));
             }
         }
+
         in_flight.wait(&self.queue, drive)?;
         Ok(Some(Position {
             segment: segment.number + 1,
@@ -60,7 +64,7 @@ impl Compactor {
         }))
     }
 
-    /// Removes a row again if a rebuild would treat it as its register's newest state but the index does not.
+    /// Queues a removal for the row in `record` if the row is gone from the index, but a rebuild would bring it back.
     fn remove_if_gone(&self, record: &Record, in_flight: &mut InFlight) -> Result<(), EngineError> {
         let Entry::Row { key, ballot, .. } = &record.entry else {
             return Ok(());
@@ -69,7 +73,7 @@ impl Compactor {
         let now = self.store.state.read().next_sequence.saturating_sub(1);
         let sequence = match self.store.row_of(key)? {
             None => now,
-            // Written after the removal, with a lower ballot.
+            // The key was written again after the removal, with a lower ballot. Remove only what is older than that write.
             Some(row) if row.rank() < (*ballot, record.head.sequence) => row.sequence,
             Some(_) => return Ok(()),
         };

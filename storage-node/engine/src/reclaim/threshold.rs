@@ -1,22 +1,23 @@
-//! How much garbage makes a segment worth compacting. The less room a disk has, the more copying its space is worth. Pure.
+//! Decides how much garbage makes a segment worth compacting. The fuller the disk, the lower the threshold. No I/O.
 //!
-//! While overwrites only replace data, a segment's garbage keeps growing, so waiting saves copies. If the data shrinks, its owner
-//! expects the space back, and if it grows, as in a move, it will need that space soon.
+//! While overwrites only replace data, a segment's garbage keeps growing, so waiting saves copies. Compaction does not wait if
+//! the amount of data changes. After deletes, users expect the space back. A disk whose data grows, as in a move, will need the
+//! space soon.
 
 /// The percentage of garbage that a segment may keep on a disk with plenty of room.
 const PERCENT_MAX: u64 = 40;
-/// The percentage of garbage that a segment may keep on a disk that is almost full. It limits the bytes copied to 49 for each one
-/// freed.
+/// The percentage of garbage that a segment may keep on a disk that is almost full. Compaction thus copies at most 49 bytes for
+/// each byte that it frees.
 const PERCENT_MIN: u64 = 2;
 /// Less garbage than this may be only the padding of commits, which a copy would have again.
 const BYTES_MIN: u64 = 64 << 10;
 
-/// A disk's live bytes when compaction last caught up with their growth or decline.
+/// A disk's live bytes when compaction last ran out of work. It is the baseline that tells whether the amount of data is steady.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LiveLevel(pub(super) u64);
 
 impl LiveLevel {
-    /// Whether they have changed by at most 5 % since.
+    /// Whether `live_bytes` is within 5 % of this baseline.
     pub(super) const fn is_near(self, live_bytes: u64) -> bool {
         self.0.abs_diff(live_bytes) <= self.0 / 20
     }
@@ -32,13 +33,16 @@ pub(super) struct Garbage {
 /// The garbage that segments may keep on one disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GarbageThreshold {
-    /// `None` on a full disk, where deletes are waiting.
+    /// The percentage of garbage that a segment may keep. Is `None` on a full disk, where deletes are waiting for any space.
     percent: Option<u64>,
 }
 
 impl GarbageThreshold {
-    /// A segment may keep as large a share of garbage as the log has of room to grow. That room ends at twice the reserve, so
-    /// compaction stops only when the disk is well clear of it. If the amount of data `is_steady`, it waits until the room is gone.
+    /// Computes the threshold from the room that the log has left to grow. For example, if that room is 10 % of the space
+    /// available to the log, a segment may keep 10 % garbage.
+    ///
+    /// The room excludes twice the reserve, so compaction stops only when the disk is well clear of being full. If the amount of
+    /// data `is_steady`, the threshold stays at its maximum until the room is almost gone.
     pub(super) fn new(
         written_bytes: u64,
         free_bytes: u64,

@@ -30,7 +30,7 @@ use std::io;
 use std::sync::Arc;
 
 impl Recovery {
-    /// Loads the state up to the checkpoint. The inner error says why the index is suspect.
+    /// Loads the state of the last checkpoint. Returns `Ok(Err(reason))` if the index cannot be trusted and must be rebuilt.
     pub(super) fn begin(
         disk: &Arc<dyn Disk>,
         watchdog: &Arc<Watchdog>,
@@ -136,7 +136,7 @@ impl Recovery {
             for (number, entry) in listed {
                 if !numbers.contains(&number) {
                     match entry.live_bytes {
-                        // Compaction had finished with it, or an earlier start has recorded what it held.
+                        // Nothing new is lost: compaction had emptied this segment, or an earlier start has recorded its loss.
                         0 => drop(gone.insert(number)),
                         _ => missing.push((number, entry)),
                     }
@@ -165,7 +165,8 @@ impl Recovery {
         }
         let mut is_inventory_outdated = false;
         if let Some(inventory) = &mut inventory {
-            // Before this run changes the log or writes a checkpoint.
+            // Record this run's id before the run changes the log or writes a checkpoint. Otherwise the disk could later trust
+            // the index of one of its clones.
             (inventory.oldest, inventory.run) = (state.stored_stamp, stamp.run);
             inventory.is_index_moved = index.place().is_moved;
             inventory.write(&**disk)?;
@@ -187,8 +188,8 @@ impl Recovery {
                 state.segments.insert(number, segment);
             }
         }
-        // Compaction may have deleted the records with the highest numbers. It drops a removal whose number is below the first one
-        // of every other segment, so numbers must never go back.
+        // Sequence numbers must never go back, because compaction drops a removal whose number is below the first number of every
+        // other segment. The records with the highest numbers may have been compacted away, so consult the segments' headers too.
         if let Some(begun) = state
             .segments
             .values()
@@ -242,7 +243,7 @@ impl Recovery {
     }
 }
 
-/// The stamp of a new run. It differs from the last one's even if `boot` does not.
+/// Returns a stamp with a fresh id for this run of the disk. The id differs from the last run's even if `boot` is the same.
 fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> Stamp {
     let (mut hasher, mut stamp) = (blake3::Hasher::new(), Stamp::default());
     hasher

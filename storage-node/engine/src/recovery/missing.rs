@@ -1,12 +1,12 @@
 //! Checks that no segment is missing before the index is rebuilt.
 //!
-//! Compaction deletes segments, so a gap in their numbers proves nothing. A rebuild loses what that segment held: rows,
-//! and also removals, without which older segments bring back removed data. So before the old index is deleted, the disk durably
-//! gives up its identity in every partition, and rewrites the facts that survive only in the index. It becomes a new member
-//! everywhere, and copies what it lacks.
+//! Compaction deletes segments, so a gap in their numbers proves nothing. If a segment really is missing, a rebuild loses its
+//! rows, and also removals, without which older segments bring back removed data. So before the old index is deleted, the disk
+//! durably gives up its identity in every partition, and rewrites the facts that survive only in the index. It becomes a new
+//! member everywhere, and copies what it lacks.
 //!
-//! If the old index cannot even list the segments, the inventory does. Nothing then says what a missing one held, so the disk
-//! does not open. Without an inventory there is no way to tell, and the rebuild proceeds.
+//! If the old index is unreadable, the inventory still lists the segments. But it does not say what a missing segment held, so
+//! the disk refuses to open. A disk without an inventory cannot notice the loss, and the rebuild proceeds.
 
 use super::super::index::facts::{CheckpointFacts, SegmentEntry};
 use super::super::index::place::IndexPlace;
@@ -87,13 +87,13 @@ fn find(
     Ok(missing_segments(listed, &checkpoint, &there))
 }
 
-/// The segments that a checkpoint needs, and that are not `there`.
+/// Returns the segments that a checkpoint needs but that are absent from `there`, the set of existing files.
 pub(crate) fn missing_segments(
     listed: BTreeMap<u64, SegmentEntry>,
     checkpoint: &CheckpointFacts,
     there: &BTreeSet<u64>,
 ) -> Vec<u64> {
-    // Compaction had finished with any segment that has no live records.
+    // A segment without live records is not needed: compaction may have deleted it.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
     // Compaction removes no segment above the checkpoint, so the numbers there have no gaps. That does not hold for the
     // checkpoint of an unfinished rebuild, which is somewhere in the old log.

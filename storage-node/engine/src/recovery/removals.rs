@@ -63,10 +63,11 @@ impl Removals {
     }
 }
 
-/// The size of the bitmap of contested keys (8 MiB). With a million such keys, 1 in 64 others is a false positive.
+/// The size of the bitmap of contested keys (8 MiB). With a million keys in it, about 1 in 64 other keys is a false positive.
 const BITS: u128 = 1 << 26;
 
-/// Keys that log order alone does not decide, plus false positives.
+/// A hashed set of the keys whose older row has the higher ballot. Which row is live then depends on whether the older one was
+/// removed. The set may report false positives.
 #[derive(Debug, Default)]
 pub(super) struct ContestedKeys {
     bits: Vec<u64>,
@@ -137,17 +138,19 @@ pub(super) struct Log<'a> {
     pub(super) known: Position,
     /// Where the log is truncated, if anywhere.
     pub(super) cut: Option<Position>,
-    /// Corrupt records.
+    /// The positions of corrupt records.
     pub(super) bad: &'a HashSet<Position>,
 }
 
 impl Recovery {
-    /// Decides contested rows again, now that all their removals are known.
+    /// Picks the live row again for each contested key (one whose older row has the higher ballot), now that all removals are
+    /// known. Each round handles as many keys as fit in memory.
     pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
         let contested = std::mem::take(&mut self.contested);
         if contested.bits.is_empty() {
             return Ok(());
         }
+
         let mut from = Some(0);
         while let Some(first) = from {
             let mut part = RemovalRange {
@@ -165,8 +168,10 @@ impl Recovery {
                 }
                 Ok(())
             })?;
+
             if !part.removed_at.is_empty() {
-                // All copies of a removed row precede anything written after its removal.
+                // Forget the rows that were removed, and apply those written afterwards. One pass is enough: in the log, all
+                // copies of a removed row precede anything written after its removal.
                 self.each_of(log, |opening, record| {
                     let Entry::Row { key, .. } = &record.entry else {
                         return Ok(());
@@ -183,6 +188,7 @@ impl Recovery {
                     }
                 })?;
             }
+
             from = part.to.checked_add(1);
         }
         Ok(())

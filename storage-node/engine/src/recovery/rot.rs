@@ -21,6 +21,7 @@ impl Recovery {
             if at >= survey.known {
                 continue;
             }
+
             let mut held = CorruptContent::Superseded;
             if !self.removals.have_removed(record) {
                 match &record.entry {
@@ -50,6 +51,7 @@ impl Recovery {
                     _ => {}
                 }
             }
+
             self.report.rot.push(CorruptRange {
                 segment: at.segment,
                 offset: at.offset,
@@ -60,7 +62,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Reports the links to corrupt payloads. The tail must be applied, because it may add or remove some.
+    /// Reports the links that point at corrupt payloads as lost chunks. Call this after the log's tail has been applied, because
+    /// the tail may add or remove links.
     pub(super) fn name_rotten_links(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         let positions = survey.bad_payloads.iter().map(|it| it.location.position);
         for at in positions.filter(|at| *at < survey.known) {
@@ -78,6 +81,7 @@ impl Recovery {
         if missing.is_empty() {
             return Ok(Vec::new());
         }
+
         let is_gone = |position: Position| missing.contains_key(&position.segment);
         for table in [RowTable::Objects, RowTable::Parts] {
             let mut from = Bound::Unbounded;
@@ -104,6 +108,8 @@ impl Recovery {
                 }
             }
         }
+
+        // A chunk whose bytes are gone is lost. A link that has lost only its own record is rewritten.
         let mut links = Vec::new();
         let mut after = None;
         loop {
@@ -134,12 +140,14 @@ impl Recovery {
                 state.set_chunk(id, None, Some(&chunk));
             }
         }
+
+        // The index holds the whole value of each fact, so no fact is lost.
         let state = self.store.state.read();
         let sequence = state.next_sequence.saturating_sub(1);
         let gone = state.facts.iter();
         let gone = gone.filter(|(_, fact)| is_gone(fact.location.position));
         let anew = gone.map(|(key, fact)| {
-            // Write them as copies of the missing records, whose values stay in effect throughout.
+            // Write the fact as a copy of its missing record, so that its value stays in effect throughout.
             let from = fact.location;
             fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
@@ -157,7 +165,7 @@ impl Recovery {
         self.report.lost_partitions.extend(all);
     }
 
-    /// The records that end this disk's identity in the partitions where it lost state.
+    /// Returns the records that end this disk's identity (its right to vote) in each partition where it has lost data.
     pub(super) fn identities_ended(&self) -> Vec<QueuedRecord> {
         let lost = self.report.lost_partitions.iter().map(|partition| {
             let joined = self.store.fact(FactKey::Joined(*partition)).time.0;

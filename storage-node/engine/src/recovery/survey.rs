@@ -1,4 +1,5 @@
-//! The first pass over the log: reads every record, and classifies bad bytes as a tear or rot.
+//! The first pass over the log. It reads every record, and classifies bad bytes as a *tear* (a write that a crash interrupted) or
+//! as *rot* (damage to data that was already durable).
 
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
 use super::super::segment::location::Position;
@@ -61,8 +62,8 @@ impl Recovery {
         Scanner::new(segment, offset, verifies).map_err(io_failure("scan a segment"))
     }
 
-    /// Whether a disk has gone back in time without its index. The survey begins at the checkpoint, so if it finds nothing there,
-    /// the log may end sooner.
+    /// Whether the log ends before the index's checkpoint. That happens if the disk was rolled back while its index, on another
+    /// device, was not. The first pass starts at the checkpoint, so if it found nothing, this scans the segment from its start.
     fn ends_before_checkpoint(
         &self,
         segment: &SegmentFile,
@@ -83,7 +84,8 @@ impl Recovery {
         Ok(end < self.from.offset)
     }
 
-    /// Tells tears from rot, and returns where to truncate the log, if anywhere. Unidentifiable rot loses the disk.
+    /// Returns where to truncate the log to remove a torn write, or `None` if nothing is torn. Fails with `Corrupt` if synced
+    /// data is missing, or so damaged that its records cannot be identified.
     pub(super) fn judge(
         &mut self,
         segments: &[Arc<SegmentFile>],
@@ -91,6 +93,8 @@ impl Recovery {
     ) -> Result<Option<Position>, EngineError> {
         let known = survey.known;
         let place = |segment: u64, offset: u64| format!("segment {segment:016x} offset {offset}");
+
+        // Everything up to the known-synced position must still be there.
         let is_there = segments.iter().any(|it| it.number == known.segment);
         if !is_there {
             let what = "a segment with acknowledged records is missing".to_owned();
@@ -116,6 +120,8 @@ impl Recovery {
                 return Err(lost(what, place(*segment, *end)));
             }
         }
+
+        // Bad bytes after that position are a torn write. Cut the log at the first of them.
         let mut cut: Option<Position> = None;
         let mut tear = |at: Position| cut = Some(cut.map_or(at, |cut| cut.min(at)));
         for (segment, from, to) in &survey.bad {
@@ -134,6 +140,7 @@ impl Recovery {
                 tear(record.location.position);
             }
         }
+
         if let Some(cut) = cut {
             for (segment, _, to) in &survey.bad {
                 let from = if *segment == cut.segment {

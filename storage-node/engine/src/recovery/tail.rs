@@ -1,9 +1,11 @@
-//! The log above the known-synced position: readers see it, but it may be only in the page cache.
+//! Makes the log's *tail* durable. The tail is the part after the known-synced position: it can be read, but may be only in the
+//! page cache.
 //!
-//! It is appended to a fresh segment, along with recovery's own records. Then the same bytes are rewritten in place, so that a
-//! sync brings them to disk whatever happened to the last one. A power loss in between leaves each block with the same content.
-//! The copy comes first because hardware may corrupt the sector that it is writing, including acknowledged data. Only a disk with
-//! no space for a copy goes without one.
+//! The tail is first appended to a fresh segment, along with recovery's own records. Then it is rewritten in place, so that a
+//! sync brings it to disk even if an earlier sync failed. Rewriting the same bytes is harmless if the power fails meanwhile.
+//!
+//! The copy comes first because hardware may corrupt the sector that it is writing, including acknowledged data. The copy is
+//! skipped only if the disk has no space for it.
 
 use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::file::SegmentFile;

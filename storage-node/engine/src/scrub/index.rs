@@ -1,7 +1,7 @@
 //! Scrubs the index: reads all of it back from the disk.
 //!
 //! A rotten block may have gone unnoticed, because redb caches pages. So the walk starts with an empty cache, and reads the
-//! blocks that a restart would. Others do not matter: a block torn by a power loss was free, and stays free until it is
+//! blocks that a restart would. Unused blocks do not matter: a block torn by a power loss was free, and stays free until it is
 //! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
 //! is in doubt, and is rebuilt from the segments at the next start.
 
@@ -38,13 +38,13 @@ struct IndexScan {
     stage: Stage,
     counts: TableCounts,
     digests: HashMap<PartitionId, Digest>,
-    /// The sums of rows that hold no object, minus those that are listed as such.
+    /// A checksum of the rows that may hold garbage. The entries of their list are subtracted from it, so it must end at zero.
     bare: Leaves,
-    /// The sums of rows that mention uploads, minus those that are listed as such.
+    /// A checksum of the rows that mention uploads. The entries of their list are subtracted from it, so it must end at zero.
     uploads: Leaves,
-    /// The sums of rows that hold events, minus those that are listed as such.
+    /// A checksum of the rows that hold events. The entries of their list are subtracted from it, so it must end at zero.
     outboxes: Leaves,
-    /// The checksums of the links among the chunks, minus those that are listed as such.
+    /// A checksum of the chunks that are links. The entries of the table of links are subtracted from it, so it must end at zero.
     links: u32,
     /// The approximate size of the last page.
     bytes: u64,
@@ -105,6 +105,7 @@ impl IndexScan {
             self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
             last = Some(key.clone());
         }
+
         let count = page.len() as u64;
         match table {
             RowTable::Objects => self.counts.objects += count,
@@ -205,6 +206,7 @@ impl IndexScan {
             ),
             RowList::Outboxes => (&mut self.outboxes, "outboxes", Stage::Done),
         };
+
         let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut page = self
             .snapshot
@@ -213,6 +215,7 @@ impl IndexScan {
             unlisted.remove(term(RowTable::Objects, key, row.ballot));
             self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
         }
+
         if page.len() == PAGE {
             return Ok(Stage::ListedRows(list, page.pop().map(|(key, _)| key)));
         }
@@ -239,14 +242,14 @@ impl IndexScan {
     }
 }
 
-/// A copy in progress; abandoned if nobody continues it.
+/// A guard that abandons an unfinished copy of the index when it is dropped.
 struct RewriteInProgress<'a>(&'a Inner);
 
 impl Drop for RewriteInProgress<'_> {
     fn drop(&mut self) {
         let store = &self.0.store;
         let index = Arc::clone(&store.index);
-        // On a hung disk the copy stays, until the next renewal or start.
+        // If the disk hangs, give up. The next copy or the next start removes the unfinished file.
         drop(in_task(|| {
             store.watchdog.offload(move || index.stop_renewal())
         }));
@@ -254,8 +257,10 @@ impl Drop for RewriteInProgress<'_> {
 }
 
 impl Engine {
-    /// Reads an index on a spinning disk in file order. Returns whether that spares a walk: nothing is wrong or missing, and the
-    /// file is too large to be in memory now.
+    /// Verifies the blocks of an index on a spinning disk in file order, which needs few seeks.
+    ///
+    /// Returns `true` if [`Engine::walk_index`] may be skipped: all blocks are intact, no record is in a missing segment, and the
+    /// file is too large for a walk to find it cached.
     ///
     /// # Errors
     /// `Io` if the disk does not respond.
@@ -279,8 +284,8 @@ impl Engine {
     }
 
     /// Checks the whole index file as it is on disk: block and value checksums, order, counts and sums. Returns a description of
-    /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. Meanwhile the file grows by what
-    /// checkpoints replace.
+    /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. The file may grow meanwhile, because
+    /// checkpoints cannot reuse the pages of the walk's snapshot.
     ///
     /// # Errors
     /// `Io` if the disk does not respond. `WritesClosed` if the engine stops.
@@ -311,6 +316,7 @@ impl Engine {
             Ok(walk) => walk,
             Err(error) => return Ok(Err(error)),
         };
+
         while !matches!(walk.stage, Stage::Done) {
             let (back, step) = self
                 .blocking(move |_| {
@@ -325,6 +331,7 @@ impl Engine {
                     false => error,
                 }));
             }
+
             walk = back;
             throttle(walk.bytes, bytes_per_s).await;
         }

@@ -36,7 +36,7 @@ impl LiveRecord {
 }
 
 impl Engine {
-    /// The live records in bad places or missing segments.
+    /// Returns the live records that are unreadable because they lie in `places` or in missing segments.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -78,7 +78,8 @@ impl Engine {
             };
             store.note_rot(at.position.segment);
             let mut others = store.links_to(at.position)?;
-            // Only the record names the chunk that it was written for. If its head is damaged too, a scrub finds that chunk.
+            // If `id` is a link, add the original chunk, whose id is found only in the record's head. If the head is damaged too,
+            // a scrub finds that chunk.
             if others.contains(&id)
                 && let Some(file) = store.segment(at.position.segment)
                 && let Ok(Entry::Chunk { id: first, .. }) =
@@ -108,7 +109,7 @@ impl Inner {
     }
 }
 
-/// All live records in the given places. Scans the whole index, a page at a time.
+/// Returns all live records whose location `is_in` accepts. Scans the whole index, a page at a time.
 pub(crate) fn live_records(
     store: &Store,
     is_in: &dyn Fn(&Location) -> bool,
@@ -138,6 +139,7 @@ pub(crate) fn live_records(
             }
         }
     }
+
     let mut after = None;
     loop {
         let page = store.chunks(after, PAGE)?;
@@ -145,7 +147,7 @@ pub(crate) fn live_records(
         after = Some(*last);
         for (id, chunk) in page {
             if let Some(link) = chunk.link.filter(is_in) {
-                // As for a fact, the index has all that this record held.
+                // No data is lost with a link's own record, because the index can reconstruct it.
                 let held = CorruptContent::Superseded;
                 found.push(live(CorruptRecord::Chunk { id }, link, None, held));
             }
@@ -163,6 +165,7 @@ pub(crate) fn live_records(
             }
         }
     }
+
     let facts: Vec<_> = {
         let state = store.state.read();
         let facts = state.facts.iter();

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 impl Engine {
-    /// Rewrites a rotten record from the index, if the index holds all of it. `None` if another replica is needed: for a chunk's
-    /// bytes, or a row with an inline body.
+    /// Rewrites a rotten record from the index, if the index holds all of it. Returns `None` if another replica is needed: for a
+    /// chunk's bytes, or a row with an inline body.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -58,6 +58,7 @@ impl Engine {
             }
             _ => return Ok(None),
         };
+
         let (sender, done) = oneshot::channel();
         // Queue it like a compaction copy, so that the writer accepts it only if the original is still live.
         self.inner.queue.push(QueuedRecord {
@@ -112,7 +113,7 @@ impl Engine {
 }
 
 impl crate::Inner {
-    /// Has the writer close its segment, and begin the next.
+    /// Asks the writer to close its current segment and begin the next.
     pub(crate) fn end_segment(&self) -> Commit {
         let (sender, done) = oneshot::channel();
         self.queue.push(QueuedRecord {

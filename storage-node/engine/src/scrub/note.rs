@@ -18,7 +18,7 @@ const HEAD_LEN: usize = MAGIC.len() + 4 + 4;
 const LEN_MAX: usize = 1 << 20;
 
 impl Engine {
-    /// The last note written, if it is intact. Blocks.
+    /// Returns the progress that a scrub last saved, or `None` if the file is missing or damaged. Blocks.
     #[must_use]
     pub fn read_note(&self) -> Option<Vec<u8>> {
         let file = self.inner.store.disk.open(NOTE_NAME).ok()?;
@@ -35,7 +35,7 @@ impl Engine {
         (crc == crc32c::crc32c(&bytes).to_le_bytes()).then_some(bytes)
     }
 
-    /// Overwrites the note.
+    /// Saves a scrub's progress, replacing what was saved before.
     ///
     /// # Errors
     /// `WritesClosed`, `Io`.

@@ -33,7 +33,8 @@ const PREFIX: &str = "segment-";
 pub struct SegmentFile {
     pub number: u64,
     pub(crate) first_sequence: u64,
-    /// 0 if the header's data came from a checkpoint: it is not needed for segments below one.
+    /// The number of the segment that was begun before this one. Is 0 for a segment below the checkpoint, whose header is not
+    /// read because recovery does not need this number there.
     pub(crate) previous: u64,
     pub(crate) salt: [u8; 16],
     pub file: Arc<dyn DiskFile>,
@@ -51,8 +52,8 @@ pub(crate) fn segment_number(name: &str) -> Option<u64> {
     (segment_name(number) == name).then_some(number)
 }
 
-/// The seed of a segment's record checksums. It is derived, so a corrupt header loses nothing, and unknown to clients, so bytes
-/// in a stored body cannot pass for a record.
+/// Derives the seed of a segment's record checksums. The seed is not stored, so a corrupt header cannot lose it. Clients do not
+/// know it, so bytes in a stored body cannot pass for a record.
 pub(crate) fn salt(disk: DiskId, cluster: ClusterId, number: u64) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new_derive_key("ringfort segment record salt, version 1");
     hasher.update(&disk.0);
@@ -73,6 +74,7 @@ impl SegmentFile {
     ) -> io::Result<Self> {
         let name = segment_name(number);
         let file = disk.create(&name, len_bytes.max(HEADER_LEN))?;
+
         let mut header = Vec::with_capacity(72);
         header.extend_from_slice(&MAGIC);
         header.extend_from_slice(&VERSION.to_le_bytes());
@@ -82,15 +84,18 @@ impl SegmentFile {
         header.extend_from_slice(&first_sequence.to_le_bytes());
         header.extend_from_slice(&previous.to_le_bytes());
         header.extend_from_slice(&crc32c::crc32c(&header).to_le_bytes());
+
         let durable = file
             .write_all_at(0, &[IoSlice::new(&header)])
             .and_then(|()| file.sync().map_err(sync_failed))
             .and_then(|()| disk.sync_directory().map_err(sync_failed));
         if let Err(error) = durable {
-            // The next attempt needs the name. A file without a record is harmless; the first error is the one that counts.
+            // Free the name for the next attempt. Ignore a failure to do so: a file without records is harmless, and the caller
+            // needs the first error.
             drop(disk.remove(&name));
             return Err(error);
         }
+
         Ok(Self {
             number,
             first_sequence,
@@ -100,7 +105,8 @@ impl SegmentFile {
         })
     }
 
-    /// Reads the header. A corrupt one is treated as "may hold anything"; the salt does not depend on it.
+    /// Opens a segment and reads its header. If the header is corrupt, the first sequence number is taken as 0, which means that
+    /// the segment may hold records of any age. The records stay readable.
     pub fn open(
         file: Arc<dyn DiskFile>,
         (disk_id, cluster): (DiskId, ClusterId),
@@ -119,7 +125,7 @@ impl SegmentFile {
         })
     }
 
-    /// A segment below a checkpoint, which has the header's data: the file is not touched until it is read.
+    /// Describes a segment from its entry in the index, without reading its header. The file is opened by the first read.
     pub fn listed(
         files: &Arc<FileHandleCache>,
         (disk_id, cluster): (DiskId, ClusterId),
@@ -165,7 +171,7 @@ impl SegmentFile {
     }
 }
 
-/// The disk and the cluster that an intact header names.
+/// Returns the ids of the disk and the cluster from a segment's header, or `None` if the header is damaged.
 pub(crate) fn ids_in_header(file: &dyn DiskFile, number: u64) -> Option<(DiskId, ClusterId)> {
     const IDS_AT: u64 = (MAGIC.len() + size_of::<u32>()) as u64;
     let mut ids = [0; 32];

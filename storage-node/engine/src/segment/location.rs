@@ -15,11 +15,11 @@ pub struct Position {
 /// Where one record is, and how long its pieces are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Location {
-    /// Its first byte.
+    /// The position of the record's first byte.
     pub position: Position,
-    /// Length of its meta, which follows the fixed head.
+    /// The length of the record's metadata (fields and frame checksums), which follows the fixed head.
     pub meta_len: u32,
-    /// Length of its payload, which follows the meta.
+    /// The length of the record's payload, which follows the metadata.
     pub payload_len: u32,
 }
 
@@ -31,7 +31,7 @@ pub struct BodyLocation {
 
 #[derive(Clone, Debug)]
 pub struct BodyExtent {
-    /// `None` if the file was missing at startup.
+    /// The segment that holds the body, or `None` if its file was missing at startup.
     pub segment: Option<Arc<SegmentFile>>,
     pub record: Location,
     /// Where in the payload the body begins.

@@ -1,5 +1,5 @@
-//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes. Only ciphertext can be
-//! read without that.
+//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes. Only encrypted chunks can be
+//! read unverified, because decryption verifies them.
 
 use super::location::Location;
 use super::record_format::{
@@ -72,7 +72,7 @@ fn judge_front<'a>(
     is_ours.then_some((head, fields, sums))
 }
 
-/// A range of a record's payload, verified.
+/// Reads a range of a record's payload, and verifies its checksums.
 pub(crate) fn read_payload(
     file: &dyn DiskFile,
     salt: &[u8; 16],
@@ -116,8 +116,8 @@ pub(crate) fn read_payload(
     Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
 }
 
-/// A range of a sealed chunk, unverified: its reader checks the tags. `None` if the record holds anything else, because these
-/// bytes leave TLS.
+/// Reads a range of an encrypted chunk without verifying it: decryption will check the authentication tags. Returns `None` if the
+/// chunk is not encrypted, because the result is sent without TLS.
 pub(crate) fn read_ciphertext(
     file: &dyn DiskFile,
     salt: &[u8; 16],
@@ -134,6 +134,7 @@ pub(crate) fn read_ciphertext(
     {
         return Ok(None);
     }
+
     let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
     let at = location.position.offset + start as u64;
     let len = (range.start..range.end.min(location.payload_len)).len();
@@ -146,8 +147,8 @@ pub(crate) fn read_ciphertext(
     Ok(Some(Ciphertext::Bytes(bytes.into_unique())))
 }
 
-/// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to
-/// [`read_payload`].
+/// Returns the verified payload of a small record from byte `from` on, if it is in the page cache. Returns `None` otherwise, and
+/// on any error. The caller then falls back to [`read_payload`], which reports the error.
 pub(crate) fn read_cached(
     file: &dyn DiskFile,
     salt: &[u8; 16],
@@ -163,7 +164,7 @@ pub(crate) fn read_cached(
         .then(|| record.freeze().slice(front_len + to_usize(from)..))
 }
 
-/// Whether a record's front, and its frames from number `first` on, match their checksums.
+/// Whether `front` (a record's head and metadata) and `frames` (its payload from frame number `first` on) match their checksums.
 fn is_intact(
     salt: &[u8; 16],
     location: &Location,

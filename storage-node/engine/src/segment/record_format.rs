@@ -83,7 +83,7 @@ pub struct RecordHeader {
 }
 
 impl RecordHeader {
-    /// Decodes a head. `None` if the magic or a length is invalid. Does not verify the checksum.
+    /// Decodes a head. Returns `None` if the magic or a length is invalid. Does not verify the checksum.
     pub fn decode(bytes: &[u8; HEAD_LEN]) -> Option<Self> {
         let mut from = FieldReader(bytes);
         if from.array::<4>()? != MAGIC {
@@ -252,7 +252,7 @@ impl Entry {
         to
     }
 
-    /// Decodes the fields of a record of this kind. `None` if they are invalid.
+    /// Decodes the fields of a record of this kind. Returns `None` if they are invalid.
     pub fn decode(kind: u8, fields: &[u8]) -> Option<Self> {
         let mut from = FieldReader(fields);
         let from = &mut from;
@@ -339,6 +339,7 @@ pub(crate) fn encode(
 ) -> Option<EncodedRecord> {
     let payload_len = u32::try_from(first.len().checked_add(second.len())?).ok()?;
     let fields_len = u32::try_from(fields.len()).ok()?;
+
     let mut head = [0; HEAD_LEN];
     head[..4].copy_from_slice(&MAGIC);
     head[4] = entry.kind();
@@ -349,6 +350,7 @@ pub(crate) fn encode(
     head[20..24].copy_from_slice(&payload_len.to_le_bytes());
     head[24..32].copy_from_slice(&synced.segment.to_le_bytes());
     head[32..40].copy_from_slice(&synced.offset.to_le_bytes());
+
     let sums = frame_sums(first, second);
     let mut front = Vec::with_capacity(HEAD_LEN + fields.len() + 4 * sums.len());
     front.extend_from_slice(&head);
@@ -356,6 +358,7 @@ pub(crate) fn encode(
     for sum in sums {
         front.extend_from_slice(&sum.to_le_bytes());
     }
+
     let crc = head_crc(salt, &head, &front[HEAD_LEN..]);
     front[CRC_AT..HEAD_LEN].copy_from_slice(&crc.to_le_bytes());
     Some(EncodedRecord {
@@ -431,7 +434,7 @@ pub(crate) fn get_location(from: &mut FieldReader<'_>) -> Option<Location> {
     })
 }
 
-/// Reads fields from the front; every reader answers `None` if bytes run out.
+/// Reads fields from the front of a byte slice. Each method returns `None` if too few bytes remain.
 pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
 
 impl FieldReader<'_> {

@@ -22,11 +22,11 @@ pub struct Record {
     pub(crate) location: Location,
     pub head: RecordHeader,
     pub entry: Entry,
-    /// Whether every frame of the payload reads back; `true` where the scan does not verify.
+    /// Whether the payload matches its checksums. Always `true` if the scan does not verify payloads.
     pub(crate) is_payload_good: bool,
     /// A row's state (empty if the payload is bad).
     pub state: Bytes,
-    /// Whether a chunk's bytes differ from its digest; `false` where the scan does not hash chunks.
+    /// Whether a chunk's bytes differ from its digest. Always `false` if the scan does not hash chunks.
     pub has_wrong_digest: bool,
 }
 
@@ -54,7 +54,8 @@ pub struct Scanner<'a> {
     offset: u64,
     verifies: bool,
     hashes_chunks: bool,
-    /// Whether a whole window of unreadable sectors is only a bad range.
+    /// Whether to continue when no sector of the read window is readable. Other scans fail then, because the device seems to be
+    /// gone.
     is_salvaging: bool,
     window: Vec<u8>,
     window_at: u64,
@@ -122,6 +123,7 @@ impl<'a> Scanner<'a> {
         if let Some(record) = self.record_at(self.offset)? {
             return Ok(Some(self.step_over(record)));
         }
+
         let end_of_last = self.offset;
         // Zeros up to the next commit boundary are padding, not part of the bad range.
         let gap_end = end_of_last
@@ -131,6 +133,7 @@ impl<'a> Scanner<'a> {
             None => gap_end,
             Some(_) => end_of_last,
         };
+
         let next = self.find_record(end_of_last + RECORD_ALIGN)?;
         match next {
             Some(record) => {
@@ -212,6 +215,7 @@ impl<'a> Scanner<'a> {
         if payload_at + u64::from(head.payload_len) > self.file_len {
             return Ok(None);
         }
+
         let salt = self.segment.salt;
         let meta = self
             .bytes(offset + HEAD_LEN as u64, to_usize(u64::from(meta_len)))?
@@ -219,6 +223,7 @@ impl<'a> Scanner<'a> {
         if head_crc(&salt, &head_bytes, &meta) != named_crc(&head_bytes) {
             return Ok(None);
         }
+
         let (fields, sums) = meta.split_at(to_usize(u64::from(head.fields_len)));
         let entry = match Entry::decode(head.kind, fields) {
             Some(entry) if is_known_version(head.version) => entry,
@@ -239,6 +244,7 @@ impl<'a> Scanner<'a> {
             state: Bytes::new(),
             has_wrong_digest: false,
         };
+
         if self.hashes_chunks
             && let Entry::Chunk { digest, .. } = &record.entry
         {
@@ -248,6 +254,7 @@ impl<'a> Scanner<'a> {
         if self.verifies {
             record.is_payload_good = self.is_payload_good(payload_at, head.payload_len, sums)?;
         }
+
         if let Entry::Row { state_len, .. } = &record.entry {
             if *state_len > head.payload_len {
                 return Ok(None);
@@ -276,7 +283,7 @@ impl<'a> Scanner<'a> {
         Ok(true)
     }
 
-    /// Bytes of the file, through a window. The range lies inside the file.
+    /// Returns `len` bytes at offset `at`, refilling the read-ahead window if necessary. The range must lie inside the file.
     fn bytes(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
         let is_inside =
             at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
@@ -299,7 +306,8 @@ impl<'a> Scanner<'a> {
         Ok(&self.window[start..start + len])
     }
 
-    /// A disk returns EIO for an unreadable sector. Treat only that sector as corrupt, not the whole file.
+    /// Fills the window sector by sector after a failed read. A disk returns EIO for an unreadable sector. Treat only that sector
+    /// as corrupt, not the whole file.
     fn read_around_bad_sectors(&mut self, at: u64) -> io::Result<()> {
         const SECTOR: usize = 4096;
         let (mut start, mut good) = (0, 0);
@@ -326,7 +334,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Most of a preallocated segment is zeros, so whole blocks are compared first.
+/// Returns the index of the last non-zero byte. Most of a preallocated segment is zeros, so whole blocks are compared first.
 fn last_nonzero(bytes: &[u8]) -> Option<usize> {
     static ZEROS: [u8; 4096] = [0; 4096];
     let mut blocks = bytes.chunks(ZEROS.len()).enumerate();

@@ -36,11 +36,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use write::write_commit;
 
-/// After this much idle time, the last synced position is written to the anchor (docs/internals/design/disks.md).
+/// After this much idle time, the last synced position is written to the anchor file (docs/internals/design/disks.md).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
-/// The same after nothing but large chunks on a spinning disk, or a slow upload would pay a seek after each.
+/// Replaces [`QUIET_AFTER`] on a spinning disk after a commit of only large chunks. With the shorter time, a slow upload would
+/// pay a seek to the anchor after each chunk.
 const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
-/// A sync costs a spinning disk about three seeks, so the chunks of uploads get one this often.
+/// The interval between commits while uploads stream to a spinning disk. A sync costs about three seeks, so chunks should share
+/// it.
 const STREAM_INTERVAL: Duration = Duration::from_millis(150);
 /// Room that every segment keeps for its end marker.
 const END_MARKER_ROOM: u64 = 2 * COMMIT_ALIGN;
@@ -62,9 +64,10 @@ pub struct Writer {
     /// Set while recovery re-appends records: the lowest sequence number among them.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
-    /// Whether the last commit left a large chunk waiting, to finish small objects sooner. The next one takes it.
+    /// Whether the last commit left a large chunk in the queue, to acknowledge small objects sooner. The next commit must not
+    /// defer the chunk again.
     has_deferred_chunk: bool,
-    /// When the last commit began that took large chunks to a spinning disk.
+    /// The start of the last commit that contained large chunks. Set only on a spinning disk.
     streamed_at: Option<Instant>,
     quiet_after: Duration,
 }
@@ -101,7 +104,7 @@ impl Writer {
         }
     }
 
-    /// The writer thread.
+    /// The main loop of the writer thread.
     pub fn run(mut self) {
         loop {
             let quiet_after = (!self.store.anchored()).then_some(self.quiet_after);
@@ -121,14 +124,16 @@ impl Writer {
         }
     }
 
-    /// Leaves a busy anchor to the next pause, or a commit that arrives now would wait for its syncs too.
+    /// Records the synced position in the anchor while the writer is idle. If another thread is writing the anchor, this is left
+    /// to the next pause: a commit that arrives now would otherwise wait for that thread's syncs too.
     pub(crate) fn on_quiet(&self) {
         if !self.store.anchor.is_locked() {
             self.write_anchor();
         }
     }
 
-    /// Writes the last synced position; a failed sync closes the gate by itself.
+    /// Writes the last synced position to the anchor. Errors are only logged, because a failed sync has already closed the disk
+    /// for writes.
     fn write_anchor(&self) {
         let horizon = self.store.anchor.lock().facts.horizon;
         if let Err(error) = self.store.write_anchor(horizon)
@@ -152,9 +157,10 @@ impl Writer {
             first.finish(rolled);
             return true;
         }
+
         self.ask_free_bytes_now_and_then();
-        // No checkpoint during recovery: a later replay would skip the records not yet re-appended, and any damage that is not
-        // recorded yet.
+        // Wait for a checkpoint if too many changes are in memory, but never during recovery. A replay from such a checkpoint
+        // would skip the records that are not yet re-appended, and any damage that is not yet recorded.
         if !self.is_recovering && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
@@ -165,6 +171,7 @@ impl Writer {
             first.finish(Err(error));
             return true;
         }
+
         let store = Arc::clone(&self.store);
         let compacting = store.compacting.lock();
         let commit = self.gather(first, LinkAdmission::new(*compacting));
@@ -177,7 +184,7 @@ impl Writer {
         self.store.options.commit_bytes << u8::from(self.streamed_at.is_some())
     }
 
-    /// Spares a spinning disk the seeks around large chunks.
+    /// Adjusts timers and caching if the commit writes large chunks to a spinning disk, to avoid seeks between them.
     fn note_stream(&mut self, commit: &mut [PendingRecord], began: Instant) {
         self.quiet_after = QUIET_AFTER;
         let chunks = commit.iter().filter(|it| it.item.is_large_chunk()).count();
@@ -188,7 +195,8 @@ impl Writer {
             if chunks == commit.len() {
                 self.quiet_after = STREAM_QUIET_AFTER;
             }
-            // Direct writes would reach the disk first, and the arm would return for what lies between them.
+            // Write everything through the page cache. Direct writes would reach the disk first, and the disk would have to seek
+            // back for the cached pages between them.
             for record in commit {
                 record.item.caching = CachePolicy::Keep;
             }
@@ -196,7 +204,7 @@ impl Writer {
     }
 
     fn item_len(&self, item: &QueuedRecord) -> u64 {
-        // The key length bounds the fields. This upper bound is only used to check that the item fits.
+        // Assume the longest possible key. The result is an upper bound, which is enough to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
         let key_len = 1024 + 256;
         let padding = if starts_on_page(item) { PAGE_BYTES } else { 0 };
@@ -215,6 +223,7 @@ impl Writer {
         let synced = *self.store.synced.lock();
         let mut may_defer = !std::mem::take(&mut self.has_deferred_chunk);
         let mut has_small_object = false;
+
         while let Some(mut item) = next.take() {
             may_defer &= !item.is_large_chunk();
             has_small_object |= item.is_new_row() && !item.second.is_empty();
@@ -224,6 +233,7 @@ impl Writer {
                 Entry::Chunk { id, .. } | Entry::Link { id, .. } => drop(chunks.insert(*id)),
                 _ => {}
             }
+
             match self.admit(&mut item, &mut links) {
                 Err(error) => item.finish(Err(error)),
                 Ok(false) => item.finish(Ok(())),
@@ -238,8 +248,10 @@ impl Writer {
                     }
                 },
             }
+
             next = self.queue.pop_if(|item| {
-                // A removal is checked against the applied state, so what it removes must be in an earlier commit.
+                // A removal is checked against the index, which shows only earlier commits. So it must wait for the next commit
+                // if this one writes the same key.
                 let is_settled = match &item.entry {
                     Entry::DropRow { key, .. } => !rows.contains(&index_key(key)),
                     Entry::DeleteChunk { id } => !chunks.contains(id),
@@ -247,7 +259,7 @@ impl Writer {
                     Entry::EndMarker => false,
                     _ => true,
                 };
-                // Copies are also checked against the applied state, so a copy may only follow another copy.
+                // Compaction's copies are checked against the index too, so within a commit a copy may only follow other copies.
                 let is_copy =
                     |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
@@ -259,7 +271,7 @@ impl Writer {
         commit
     }
 
-    /// Whether an item is to be written: an error refuses it, `false` means that there is nothing to do.
+    /// Decides whether to write an item. Returns `Ok(false)` if the item would change nothing, and an error if it is refused.
     fn admit(
         &self,
         item: &mut QueuedRecord,
@@ -288,7 +300,8 @@ impl Writer {
                     || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
                 let options = &self.store.options;
                 let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-                // Deletes may use the space that links claim, or nothing could release it.
+                // Bodies must leave room for writing every link out as a whole chunk. Deletes may use that room, or a disk full
+                // of links could never be emptied.
                 let has_room = match wants_room {
                     true => self.store.unclaimed_bytes() >= options.left_by_bodies(),
                     false => free >= options.left_by_small_rows(is_reclaiming),
@@ -308,8 +321,10 @@ impl Writer {
         }
     }
 
-    /// Whether a row may record the removal of a version or the end of an upload or a rewrite, and `free` suffices for a delete.
-    /// Such a row carries the key's current body along. If that body grows, it must leave room for compaction.
+    /// Whether a row should be admitted as a delete on a full disk, despite its size. That applies to a row that may remove a
+    /// version, or end an upload or a rewrite: it is large only because it repeats the key's current body.
+    ///
+    /// `free` must suffice for a delete. If the body grows, the row must also leave room for compaction.
     fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);
@@ -351,7 +366,7 @@ impl Writer {
                     .get(key)
                     .is_some_and(|fact| fact.location == *from)
             }
-            // Compaction has already decided that the marker is needed, and an extra copy is harmless.
+            // Compaction has already decided that this removal is needed, and an extra copy is harmless.
             Entry::DropRow { .. } | Entry::DeleteChunk { .. } => true,
             Entry::EndMarker => false,
         })
@@ -376,6 +391,7 @@ impl Writer {
                 (sequence, true)
             }
         };
+
         let mut fields = item.entry.encode_fields();
         if starts_on_page(&item) {
             align_payload(&mut fields, offset, item.second.len(), PAGE_BYTES);
@@ -389,6 +405,7 @@ impl Writer {
         ) else {
             return Err(item);
         };
+
         self.next_sequence = self.next_sequence.max(sequence + 1);
         Ok(PendingRecord {
             location: Location {
@@ -416,6 +433,7 @@ impl Writer {
         });
         let seeks = self.store.does_seek();
         let zeros = self.zeros.behind(start, end, self.room_end, seeks);
+
         // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
         let began = Instant::now();
         self.note_stream(&mut commit, began);
@@ -435,6 +453,7 @@ impl Writer {
                 .syncs
                 .note(ended, ended.saturating_duration_since(began), end - start);
         }
+
         self.offset = end.next_multiple_of(COMMIT_ALIGN);
         let synced = Position {
             segment: segment.number,
@@ -456,7 +475,8 @@ impl Writer {
         let applied: Vec<_> = commit
             .into_iter()
             .map(|prepared| {
-                // The record is durable and the next start will find it, so no promise may assume that it is absent.
+                // If indexing fails, close the disk. The record is durable and the next start will find it, so the replica must
+                // not go on voting as if it were absent.
                 let result = self.apply(&prepared).map_err(|error| {
                     let why = format!("cannot apply a durable record: {error}");
                     self.store.gate.close_until_restart(&why)
@@ -469,6 +489,7 @@ impl Writer {
             ..synced
         });
         drop(applying);
+
         self.checkpointer.note_appended(end - start);
         if seeks {
             let rows = applied.iter().filter(|(item, _)| item.is_new_row());
@@ -480,7 +501,8 @@ impl Writer {
     }
 
     fn apply(&self, prepared: &PendingRecord) -> Result<(), EngineError> {
-        // The state is long-lived. Copy it so that it does not pin the whole network buffer, body included.
+        // The index keeps a row's state for a long time. Copy it, so that it does not keep the whole network buffer alive, body
+        // included.
         let state = Bytes::copy_from_slice(match prepared.item.entry {
             Entry::Row { state_len, .. } => {
                 let state_len = usize::try_from(state_len).unwrap_or(usize::MAX);
@@ -539,8 +561,8 @@ impl Writer {
     }
 }
 
-/// Whether a record's payload is placed so that the disk can take it without a copy. Compaction's copies are not, so that they
-/// never grow.
+/// Whether to pad a record so that its payload starts on a page boundary, which allows a direct write without copying.
+/// Compaction's copies are never padded, so that they are no larger than their originals.
 fn starts_on_page(item: &QueuedRecord) -> bool {
     matches!(
         (&item.origin, &item.entry),

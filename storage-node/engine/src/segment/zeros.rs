@@ -3,17 +3,18 @@
 //! A segment's blocks are preallocated but unwritten. The first write to each changes the file's metadata, so most file systems
 //! commit their journal in the fsync. Writing zeros after one commit saves the following commits that cost.
 
-/// For larger commits, the journal costs less than writing every byte twice.
+/// A commit of up to this size counts as small. For larger ones, a commit of the file system's journal costs less than writing
+/// every byte twice.
 const SMALL_BYTES: u64 = 32 << 10;
-/// The same on a spinning disk, where the journal costs two seeks.
+/// Replaces [`SMALL_BYTES`] on a spinning disk, where a commit of the file system's journal costs two seeks.
 const SMALL_SEEKING_BYTES: u64 = 768 << 10;
 /// After this many small commits in a row, more are likely to follow.
 const SMALL_IN_A_ROW: u32 = 16;
 const AHEAD_BYTES_MIN: u64 = 256 << 10;
-/// The zeros suffice for at least so many commits of the same size.
+/// Each run of zeros has room for at least this many more commits of the current size.
 const AHEAD_COMMITS: u64 = 8;
 
-/// Tracks the commits of one segment.
+/// Tracks the commits to one segment, to decide when to write zeros ahead of them.
 #[derive(Debug, Default)]
 pub(super) struct Preallocation {
     written_to: u64,
@@ -21,7 +22,7 @@ pub(super) struct Preallocation {
 }
 
 impl Preallocation {
-    /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
+    /// Returns how many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
     pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64, seeks: bool) -> usize {
         let is_small = end - start <= SMALL_BYTES || (seeks && end - start <= SMALL_SEEKING_BYTES);
         self.small_commits = match is_small {

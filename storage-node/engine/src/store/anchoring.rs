@@ -4,7 +4,8 @@ use super::Store;
 use crate::types::EngineError;
 
 impl Store {
-    /// Ensures that the anchor durably holds the last synced position, and the horizon in both slots.
+    /// Durably writes the last synced position to the anchor, and `horizon` to both of its slots. Does nothing if they are there
+    /// already.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
@@ -19,8 +20,8 @@ impl Store {
         Ok(())
     }
 
-    /// Moves both slots beyond a closed segment, so that it can be deleted. Without an index, recovery would take a slot that
-    /// points to a missing segment for proof that acknowledged records are lost.
+    /// Advances the synced position in both slots of the anchor beyond a closed segment, so that the segment can be deleted. If a
+    /// slot pointed into a deleted segment, a recovery without an index would conclude that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
         let (horizon, synced) = (anchor.facts.horizon, *self.synced.lock());
@@ -46,7 +47,8 @@ impl Store {
         Ok(true)
     }
 
-    /// `false` while the anchor is in use: the writer asks before each commit, and must not wait for a new horizon's syncs.
+    /// Whether the anchor already holds the last synced position. Returns `false` if another thread is using the anchor: the
+    /// writer calls this before each commit, and must not wait for that thread's syncs.
     pub(crate) fn anchored(&self) -> bool {
         let anchor = self.anchor.try_lock();
         anchor.is_some_and(|anchor| anchor.facts.synced >= *self.synced.lock())

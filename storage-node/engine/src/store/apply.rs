@@ -27,7 +27,7 @@ pub struct DurableRecord<'a> {
 pub enum ApplyOutcome {
     /// Ballot order and sequence order agree.
     InOrder,
-    /// The older of a register's two states has the higher ballot, which wins for as long as it exists.
+    /// Of two rows for one key, the one written earlier has the higher ballot. That row wins unless it has been removed.
     Against,
 }
 
@@ -35,7 +35,8 @@ impl State {
     fn add_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
-            // Or the rest of its commit would see the record as shared bytes.
+            // Advance the segment's end now. Otherwise its live bytes could exceed its size until the whole commit is applied,
+            // and the excess would count as space claimed by links.
             let end = location.position.offset + location.record_len();
             segment.end = segment.end.max(end);
         });
@@ -68,18 +69,21 @@ impl State {
         let (before, after) = (old.map(record), new.as_ref().map(record));
         self.sums
             .replace_record((at.0.into(), &at.1), before, after);
+
         if let Some(old) = old {
             self.take_live(&old.location);
         }
         if let Some(new) = &new {
             self.add_live(&new.location);
         }
+
         let count = match at.0 {
             RowTable::Objects => &mut self.counts.objects,
             RowTable::Parts => &mut self.counts.parts,
         };
         *count = count.saturating_add(u64::from(new.is_some()));
         *count = count.saturating_sub(u64::from(old.is_some()));
+
         if let Some(old) = old {
             self.digests.remove_row(at.0, &at.1, old);
             self.active.digests.insert(old.partition);
@@ -88,6 +92,7 @@ impl State {
             self.digests.add_row(at.0, &at.1, new);
             self.active.digests.insert(new.partition);
         }
+
         self.active.set_row(at.0, at.1, new);
     }
 
@@ -101,15 +106,18 @@ impl State {
         let (before, after) = (old.map(record), new.as_ref().map(record));
         self.sums
             .replace_record((ListKind::Chunk, &id.0), before, after);
+
         for record in old.into_iter().flat_map(ChunkEntry::records) {
             self.take_live(&record);
         }
         for record in new.iter().flat_map(ChunkEntry::records) {
             self.add_live(&record);
         }
+
         let count = &mut self.counts.chunks;
         *count = count.saturating_add(u64::from(new.is_some()));
         *count = count.saturating_sub(u64::from(old.is_some()));
+
         if let Some(old) = old {
             self.digests.remove_chunk(id, old);
             self.active.digests.insert(old.partition);
@@ -118,6 +126,7 @@ impl State {
             self.digests.add_chunk(id, new);
             self.active.digests.insert(new.partition);
         }
+
         self.active.set_chunk(id, new);
     }
 }
@@ -163,7 +172,7 @@ impl Store {
             }
             Entry::DropRow { key, .. } => {
                 let at = index_key(key);
-                // The writer admitted the drop only if the ballot matched exactly; here the sequence decides.
+                // The writer has already compared the ballots. Here, remove the row only if it was written before this removal.
                 let old = self.row(&at)?;
                 let old = old.filter(|old| old.sequence < record.sequence);
                 let sum = self.sum_of_change(&at, old.as_ref(), None)?;
@@ -213,6 +222,7 @@ impl Store {
             Entry::Fact { key, value } => self.apply_fact(*key, *value, location),
             Entry::EndMarker => {}
         }
+
         let mut state = self.state.write();
         state.next_sequence = state.next_sequence.max(record.sequence + 1);
         Ok(applied)
@@ -230,7 +240,8 @@ impl Store {
     }
 
     fn apply_chunk(&self, id: ChunkId, new: ChunkEntry) -> Result<(), EngineError> {
-        // A link to a missing segment is absent. If compaction deleted the segment, a whole chunk or a removal follows in the log.
+        // Ignore a link into a missing segment. If compaction deleted that segment, the log later has either a whole copy of the
+        // chunk or its removal.
         if new.link.is_some() && self.segment(new.location.position.segment).is_none() {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! A disk's facts, in memory. A partition's facts are stored together, because every request needs all of them.
+//! A disk's facts (floors, epochs, generations and so on), in memory. A partition's facts are stored together, because every
+//! request needs all of them.
 
 use super::super::index::facts::FactEntry;
 use super::super::segment::record_format::FactKey;
@@ -53,7 +54,7 @@ impl Facts {
             FactScope::Bucket(bucket) => self.buckets.entry(bucket).or_default(),
         };
         held.retain(|(of, _)| *of != key);
-        // Most subjects have one fact or two.
+        // Most partitions and buckets have only one or two facts, so allocate no spare capacity.
         held.reserve_exact(1);
         held.push((key, fact));
     }

@@ -11,7 +11,7 @@ impl Store {
     pub fn doubt(&self, error: IndexError) -> EngineError {
         let why = match error {
             IndexError::Full => return EngineError::Full,
-            // The device that failed holds nothing but the index.
+            // The failed device holds only the index, which can be rebuilt. So the disk keeps its identity.
             IndexError::Sync(why) if self.index.place().is_moved => why,
             IndexError::Sync(why) => {
                 self.gate
@@ -26,11 +26,12 @@ impl Store {
             }
             IndexError::Doubt(why) => why,
         };
+
         let mut doubt = self.index_doubt.lock();
         if doubt.is_none() {
             tracing::error!(disk = %self.disk_id, why, "the index may be damaged; the next start rebuilds it");
             *doubt = Some(why.clone());
-            // "The highest ballot wins" cannot be enforced without an index.
+            // Stop writing: without a reliable index, the engine cannot tell which of a key's rows has the highest ballot.
             let why = format!("the index may be damaged ({why}); the next start rebuilds it");
             self.gate.close_until_restart(&why);
             // Statistics take this lock, and must not wait for the disk.
@@ -47,13 +48,15 @@ impl Store {
                 tracing::error!(disk = %self.disk_id, %error, "cannot note that the index may be damaged");
             }
         }
+
         EngineError::Corrupt {
             what: format!("the index: {why}"),
             place: crate::index::redb_index::INDEX_NAME.to_owned(),
         }
     }
 
-    /// Reads the index. Any failed call, by any caller, ends all reads in progress; the next snapshot has the same data.
+    /// Runs a read of the index, reopening the file and retrying after transient errors. A failed call in any thread aborts all
+    /// reads in progress, but the reopened file has the same data.
     pub fn reading<T>(&self, read: impl Fn() -> Result<T, IndexError>) -> Result<T, EngineError> {
         let mut result = read();
         for _ in 1..TRIES {

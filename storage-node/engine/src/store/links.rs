@@ -9,7 +9,7 @@ use ringfort_types::id::ChunkId;
 use std::ops::Bound;
 
 impl Store {
-    /// The first live link after `after` that points into the same segment.
+    /// Returns the first live link after `after` that points into the same segment.
     pub(crate) fn next_link(
         &self,
         mut after: LinkKey,
@@ -27,10 +27,11 @@ impl Store {
         Ok(None)
     }
 
-    /// The result may have been removed or replaced since it was listed.
+    /// Returns the first link after `after` in memory or in the index file. That link may have been removed or replaced since it
+    /// was listed.
     fn next_listed_link(&self, after: LinkKey) -> Result<Option<LinkKey>, EngineError> {
         self.reading(|| {
-            // Memory comes first, so that a checkpoint in between hides nothing.
+            // Read memory before the file. In the other order, a checkpoint in between could move a link to the file unseen.
             let in_memory = {
                 let state = self.state.read();
                 let tables = [Some(&state.active), state.frozen.as_deref()];
@@ -44,7 +45,7 @@ impl Store {
         })
     }
 
-    /// The live links to one record.
+    /// Returns the ids of the live links that point at the record at `target`.
     pub(crate) fn links_to(&self, target: Position) -> Result<Vec<ChunkId>, EngineError> {
         let (mut ids, mut after) = (Vec::new(), LinkKey::before(target));
         while let Some((link, _)) = self.next_link(after)?

@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 const RECORDS_AHEAD_MAX: usize = 4_096;
 const BYTES_AHEAD_MAX: u64 = 64 << 20;
 
-/// A scan whose records will be looked up in the index.
+/// A segment scanner that reads ahead, and prefetches the index entries of the records that it is about to return.
 pub(crate) struct PrefetchingScanner<'a> {
     scanner: Scanner<'a>,
     ahead: VecDeque<ScanItem>,
@@ -23,7 +23,7 @@ pub(crate) struct PrefetchingScanner<'a> {
 }
 
 impl<'a> PrefetchingScanner<'a> {
-    /// `expected_bytes`: how far the caller will scan at least.
+    /// Wraps a scanner. `expected_bytes` is how far the caller expects to scan, and limits the read-ahead.
     pub(crate) fn new(scanner: Scanner<'a>, expected_bytes: u64) -> Self {
         Self {
             scanner,
@@ -64,7 +64,8 @@ fn key_of(entry: &Entry) -> Option<(ListKind, Vec<u8>)> {
 }
 
 impl Store {
-    /// A caller-driven engine prefetches nothing, since that takes threads and real time.
+    /// Loads index entries into memory before they are used. Does nothing in a caller-driven engine, because prefetching needs
+    /// threads and real time.
     fn prefetch<'a>(
         &self,
         sorted: impl Iterator<Item = WantedEntry<'a>>,
@@ -91,7 +92,7 @@ impl Store {
         self.prefetch(rows.chain(chunks))
     }
 
-    /// Before a scan of the whole index.
+    /// Loads the whole index file into the page cache, if it is small enough. Call this before a full scan.
     pub(crate) fn prefetch_all(&self) -> Result<(), EngineError> {
         self.reading(|| self.index.prefetch(None))
     }

@@ -14,7 +14,7 @@ use std::ops::Bound;
 const USUAL_ROWS: usize = 256;
 
 impl Store {
-    /// Rows of a table in key order, at most `limit`.
+    /// Returns up to `limit` rows of a table, in key order.
     pub fn rows(
         &self,
         table: RowTable,
@@ -50,7 +50,8 @@ impl Store {
                     _ => to.clone(),
                 };
                 let range = (as_slice(&from), as_slice(&until));
-                // Only a change that is not itself a result can reduce the number of results.
+                // Each change that removes a row, or that the filter rejects, may hide one row of the file. Ask for that many
+                // extra rows.
                 let hiding = changes
                     .iter()
                     .filter(|(_, row)| row.as_ref().is_none_or(|row| !which.holds(row)));
@@ -69,12 +70,14 @@ impl Store {
             if changes.is_empty() && found.is_empty() && which != RowFilter::Bare {
                 return Ok(below);
             }
+
             let is_cut = changes.len() == want;
-            // The index read may also be cut short. This round knows nothing beyond its end.
+            // If the file returned as many rows as were asked for, more may follow. This round must then stop at the last of
+            // them.
             let below_end = (below.len() == asked)
                 .then(|| below.last().map(|(key, _)| key.clone()))
                 .flatten();
-            // The last key examined, unless it is also the last one found.
+            // The last key examined, if it was skipped. The next round resumes after it, or else after the last key found.
             let mut passed = None;
             found.reserve(want.min(below.len() + changes.len()));
             let below = below.into_iter().map(|(key, row)| (key, Some(row)));
@@ -90,6 +93,7 @@ impl Store {
                     None => passed = Some(key),
                 }
             }
+
             if !is_cut && below_end.is_none() {
                 break;
             }
@@ -101,7 +105,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Chunks in order of their ids, starting after `after`, at most `limit`.
+    /// Returns up to `limit` chunks in id order, starting after `after`.
     pub fn chunks(
         &self,
         after: Option<ChunkId>,
@@ -120,6 +124,7 @@ impl Store {
                 let below = snapshot?.chunks(after, want + changes.len())?;
                 Ok((changes, below))
             })?;
+
             let is_cut = changes.len() == want;
             let changes_end = changes.last_key_value().map(|(id, _)| *id);
             let below_end = (below.len() == want + changes.len())
@@ -142,6 +147,7 @@ impl Store {
                 }
                 reached = Some(id);
             }
+
             match reached {
                 Some(id) if is_cut || below_end.is_some() => after = Some(id),
                 _ => break,

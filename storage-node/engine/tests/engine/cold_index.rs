@@ -15,9 +15,10 @@ use std::time::Duration;
 struct PageCache {
     pages: HashSet<u64>,
     seeks: HashMap<ThreadId, usize>,
-    /// It keeps nothing of large reads.
+    /// Whether the cache is too small to keep the pages of large reads.
     is_small: bool,
-    /// Syncs empty it. With debug assertions, redb reads all pages before the sync that ends its start.
+    /// Whether the engine is being opened, during which each sync empties the cache. With debug assertions, redb reads all pages
+    /// while it opens, which would leave the index cached.
     is_opening: bool,
 }
 
@@ -110,6 +111,7 @@ async fn no_thread_seeks_for_each_change() {
         };
         let engine = create(&disk, options.clone());
         engine.upgrade_index(None).await.unwrap();
+
         let key = |number: u64| object(&format!("{number:05}{:0200}", 0));
         testing::write(&engine, (0..10 * CHANGES).map(|it| row(&key(it), 1, 0)));
         engine.checkpoint().await.unwrap();
@@ -122,6 +124,7 @@ async fn no_thread_seeks_for_each_change() {
         }
         engine.quiet();
         drop(engine);
+
         let check = |what: &str| {
             let mut cache = cache.lock();
             let (most, all) = (cache.seeks.values().max(), cache.seeks.values().sum());
@@ -130,6 +133,7 @@ async fn no_thread_seeks_for_each_change() {
             cache.pages.clear();
             cache.seeks.clear();
         };
+
         (options.is_driven_by_caller, options.index_cache_bytes) = (false, 0);
         cache.lock().is_opening = true;
         let (engine, _) = Engine::open(shared(&disk), options).unwrap();

@@ -1,4 +1,4 @@
-//! A disk that fails: syncs, room.
+//! Tests of failed syncs, failed writes and full disks.
 use crate::support::*;
 use ringfort_engine::disk::simulated::{DiskOperation, SimulatedDisk};
 use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
@@ -16,12 +16,13 @@ fn a_failed_sync_closes_the_disk_for_writes_for_ever() {
     let engine = create(&disk, options());
     let fatal = engine.watch_fatal();
     write(&engine, row(&object("a"), 10, 100)).unwrap();
+
     disk.fail_syncs("segment-");
     let refused = write(&engine, row(&object("b"), 20, 100));
     assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
     assert!(fatal.borrow().is_some() && engine.stats().writes_closed.is_some());
     assert!(engine.stats().is_lost);
-    // Not answered from, though the page cache shows it; what was durable is still read.
+    // The unsynced row is not served, although it is in the page cache. The durable row is still readable.
     assert!(read_row(&engine, &object("b")).is_none());
     assert!(read_row(&engine, &object("a")).is_some());
     for refused in [
@@ -31,6 +32,7 @@ fn a_failed_sync_closes_the_disk_for_writes_for_ever() {
     ] {
         assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
     }
+
     let operations = disk.operations();
     engine.quiet();
     assert_eq!(
@@ -40,12 +42,13 @@ fn a_failed_sync_closes_the_disk_for_writes_for_ever() {
     );
 }
 
-/// It says nothing of the disk: the change that met it is refused, and the next one is not.
+/// A transient error says nothing about the disk. The write that hits it is refused, and the next write succeeds.
 #[test]
 fn what_passes_refuses_a_change_and_leaves_the_disk_as_it_is() {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
     write(&engine, row(&object("a"), 10, 100)).unwrap();
+
     for (time, why) in (20_u64..).step_by(20).zip([
         ErrorKind::OutOfMemory,
         ErrorKind::Interrupted,
@@ -66,7 +69,8 @@ fn what_passes_refuses_a_change_and_leaves_the_disk_as_it_is() {
         write(&engine, row(&object("b"), time + 10, 100)).unwrap();
         now(engine.record_horizon(Timestamp(time))).unwrap();
     }
-    // No file can be opened any more, until the segment is full and beyond.
+
+    // Forbid opening files, and write until the engine needs a new segment and fails to create it.
     disk.set_files_max(Some(0));
     let mut times = (100..).step_by(2);
     while write(&engine, row(&object("b"), times.next().unwrap(), 4_000)).is_ok() {}
@@ -74,6 +78,7 @@ fn what_passes_refuses_a_change_and_leaves_the_disk_as_it_is() {
     assert_eq!((stats.writes_closed, stats.is_lost), (None, false));
     disk.set_files_max(None);
     write(&engine, row(&object("c"), 900, 4_000)).unwrap();
+
     drop(engine);
     disk.crash();
     let (engine, report) = open(&disk, options());
@@ -86,8 +91,8 @@ fn what_passes_refuses_a_change_and_leaves_the_disk_as_it_is() {
     );
 }
 
-/// After a failed sync the page cache shows bytes that count as clean and are on no disk: syncing the file again does not
-/// bring them there, only writing them again does.
+/// After a failed sync, the page cache holds bytes that are marked clean but never reached the disk. Another sync does not store
+/// them: they must be written again.
 #[test]
 fn what_a_failed_sync_left_in_the_page_cache_is_written_again() {
     let disk = SimulatedDisk::new(1);
@@ -119,11 +124,11 @@ fn a_failed_sync_of_the_anchor_closes_too() {
     assert!(write(&engine, row(&object("a"), 10, 0)).is_err());
 }
 
-/// Some file systems find out only at the sync that they have no room. Nothing depends on a new segment yet.
+/// Some file systems report a lack of space only at the sync. For a new segment that is harmless, because it holds no data yet.
 #[test]
 fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
     let cases: [(&[DiskOperation], bool); 5] = [
-        // A smaller segment takes the row.
+        // After a single failure, the retry with a smaller segment succeeds.
         (&[DiskOperation::SyncFile], true),
         (&[DiskOperation::SyncFolder], true),
         (&[DiskOperation::SyncFile, DiskOperation::SyncFile], false),
@@ -138,6 +143,7 @@ fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
         let engine = create(&disk, options());
         // No two of these rows fit into one segment.
         write(&engine, row(&object("a"), 10, 12_000)).unwrap();
+
         for call in refused {
             disk.refuse_next(*call, ErrorKind::StorageFull);
         }
@@ -145,6 +151,7 @@ fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
         assert_eq!(engine.stats().writes_closed, None, "{refused:?}");
         assert_eq!(written.is_ok(), is_taken, "{refused:?}: {written:?}");
         write(&engine, row(&object("c"), 30, 12_000)).unwrap();
+
         drop(engine);
         disk.crash();
         let (engine, report) = open(&disk, options());
@@ -161,6 +168,7 @@ fn a_full_disk_refuses_and_goes_on() {
         let engine = create(&disk, options());
         write(&engine, row(&object("first"), 1, 100)).unwrap();
         disk.set_capacity(Some(disk.used_bytes() + spare));
+
         let mut outcomes = Vec::new();
         for number in 0..14_u64 {
             let time = 10 + number * 2;
@@ -173,6 +181,7 @@ fn a_full_disk_refuses_and_goes_on() {
         }
         assert!(outcomes.contains(&false), "the disk never filled");
         assert_eq!(engine.stats().writes_closed, None);
+
         disk.set_capacity(None);
         write(&engine, row(&object("last"), 900, 4000)).unwrap();
         drop(engine);
@@ -188,9 +197,8 @@ fn a_full_disk_refuses_and_goes_on() {
     }
 }
 
-/// The last commit before a crash is written anew at the next start, and the disk has no room for it, or for a part of it
-/// only. Whatever the start comes to, nothing acknowledged is gone then or later; and where a segment can be begun at all,
-/// the disk opens.
+/// A start copies the last commit before a crash, but here the disk has room for only part of it, or none. Whether or not that
+/// start succeeds, no acknowledged row may be lost. The disk opens if it can create a segment at all.
 #[test]
 fn a_start_without_room_loses_nothing() {
     let names = ["large", "tombstone", "small"];
@@ -202,6 +210,7 @@ fn a_start_without_room_loses_nothing() {
         let disk = SimulatedDisk::new(spare);
         let engine = create(&disk, options());
         write(&engine, row(&object("first"), 1, 100)).unwrap();
+
         if !is_synced {
             disk.fail_syncs("segment-");
         }
@@ -218,7 +227,8 @@ fn a_start_without_room_loses_nothing() {
         }
         drop(engine);
         disk.kill();
-        // What was reserved for the newest segment comes free at the start.
+
+        // The start frees the newest segment's preallocated space, so subtract that from the capacity.
         let reserved = options().segment_bytes;
         disk.set_capacity(Some((disk.used_bytes() + spare).saturating_sub(reserved)));
         let all_there = |engine: &Engine| {
@@ -235,6 +245,7 @@ fn a_start_without_room_loses_nothing() {
             drop(engine);
             disk.crash();
         }
+
         disk.set_capacity(None);
         let (engine, report) = open(&disk, options());
         assert!(report.rot.is_empty());
@@ -280,9 +291,10 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     let engine = create(&disk, options);
     write(&engine, chunk(chunk_id(1), 5, 1000)).unwrap();
     write(&engine, row(&object("versioned"), 10, 100)).unwrap();
+
     disk.set_capacity(Some(disk.used_bytes() + (15 << 16)));
     for refused in [chunk(chunk_id(2), 5, 10), row(&object("a"), 10, 10)] {
-        // What is free is asked now and then, so the first may pass.
+        // The engine checks its free space only now and then, so the first of these writes may succeed.
         drop(write(&engine, row(&object("probe"), 1, 9000)));
         drop(write(&engine, row(&object("probe"), 2, 9000)));
         drop(write(&engine, row(&object("probe"), 3, 9000)));
@@ -290,7 +302,8 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     }
     assert!(engine.is_full());
     write(&engine, row(&object("tombstone"), 10, 0)).unwrap();
-    // The removal of an older version carries the current body along.
+
+    // A row that removes an older version also contains the current body, and must be accepted anyway.
     let (mut removal, mut key) = (row(&object("versioned"), 11, 100), KeyState::default());
     key.set_versions(Versions::default().remove(ballot(1), None).next);
     if let Mutation::Row { state, .. } = &mut removal {
@@ -307,13 +320,14 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     )
     .unwrap();
     assert_eq!(engine.partition(PartitionId(1)).floor, ballot(3));
-    // Nothing is written any more; room is made behind the engine's back.
+
+    // Space is freed from outside. The engine must notice without any further write.
     disk.set_capacity(None);
     assert!(engine.free_bytes_now() > engine.reserve_bytes());
     assert!(!engine.is_full());
 }
 
-/// Otherwise only the replicas with room would hold the key's newest value.
+/// If a full disk refused the row that ends a rewrite, only the replicas with room would hold the key's newest value.
 #[test]
 fn a_very_full_disk_takes_the_end_of_a_rewrite() {
     let disk = SimulatedDisk::new(1);
@@ -322,6 +336,7 @@ fn a_very_full_disk_takes_the_end_of_a_rewrite() {
         ..options()
     };
     let engine = create(&disk, options);
+
     let value = |time, rewrites: &Rewrites| {
         let (mut value, mut key) = (row(&object("k"), time, 100), KeyState::default());
         key.set_rewrites(rewrites);
@@ -336,6 +351,7 @@ fn a_very_full_disk_takes_the_end_of_a_rewrite() {
         version: ballot(1),
         renewed_ms: 0,
     });
+
     write(&engine, value(10, &none)).unwrap();
     disk.set_capacity(Some(disk.used_bytes() + (15 << 16)));
     assert!(engine.free_bytes_now() < engine.reserve_bytes() / 2);
@@ -353,7 +369,7 @@ fn the_upper_half_of_the_reserve_is_for_repair() {
     };
     let engine = create(&disk, options);
     disk.set_capacity(Some(disk.used_bytes() + (3 << 19)));
-    // What is free is asked now and then, with each new segment too.
+    // Write enough to start a new segment, which makes the engine check its free space.
     for at in 1..10 {
         write(&engine, row(&object("probe"), at, 9000)).unwrap();
     }
@@ -361,8 +377,8 @@ fn the_upper_half_of_the_reserve_is_for_repair() {
     write(&engine, chunk(chunk_id(2), 5, 10)).unwrap();
 }
 
-/// Deletes and compaction share what room is left. Neither may take all of it: without any there is no checkpoint, and
-/// without that no segment can go.
+/// Deletes and compaction share the remaining space, and neither may use it all. A checkpoint needs some space, and no segment
+/// can be deleted without a checkpoint.
 #[test]
 fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
     for deletes_at_once in [1, 50, 4_000] {
@@ -375,10 +391,12 @@ fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
             ..options()
         };
         let engine = create(&disk, options);
+
         let keys = (0..4_000).map(|number| object(&format!("k{number}")));
         let is_written = |key: &RowKey| write(&engine, row(key, 10, 9_000)).is_ok();
         let keys: Vec<_> = keys.take_while(is_written).collect();
         assert!(keys.len() > 1_000 && engine.is_full());
+
         let mut left = &keys[..keys.len() * 3 / 4];
         for round in 0.. {
             assert!(round < 10_000, "{} deletes do not go through", left.len());
@@ -391,12 +409,14 @@ fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
                 break;
             }
         }
+
         assert!(!engine.is_full(), "{:?}", engine.stats());
         write(&engine, row(&object("after"), 10, 9_000)).unwrap();
     }
 }
 
-/// A quarter of a full disk moves to new disks, evenly from all segments. Compaction once stopped just past the reserve.
+/// A quarter of a full disk moves to new disks, evenly from all segments. Compaction must not stop as soon as the reserve is
+/// free.
 #[test]
 fn a_full_disk_that_loses_a_quarter_gets_it_all_back() {
     let disk = SimulatedDisk::new(1);

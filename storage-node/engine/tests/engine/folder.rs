@@ -1,4 +1,4 @@
-//! A real folder, real threads.
+//! Tests of the engine in a real folder, with real threads.
 #![allow(
     clippy::disallowed_methods,
     reason = "a measurement by hand takes real time; no test depends on it"
@@ -41,7 +41,7 @@ async fn a_body_from_the_page_cache_is_verified() {
     let stored = engine.row(&key).unwrap().unwrap();
     assert_eq!(engine.body(&stored).await.unwrap(), pattern(11, 4_000));
 
-    // In the middle of the newest segment's first record.
+    // Damage the middle of the newest segment's first record.
     let mut names = disk.list().unwrap().into_iter();
     let segment = disk
         .open(&names.rfind(|name| name.starts_with("segment-")).unwrap())
@@ -159,6 +159,7 @@ async fn a_restart_keeps_everything() {
         options(),
     )
     .unwrap();
+
     let writes = (0..2_000_u64).map(|number| {
         let engine = engine.clone();
         tokio::spawn(async move {
@@ -174,11 +175,13 @@ async fn a_restart_keeps_everything() {
     for write in writes.collect::<Vec<_>>() {
         write.await.unwrap();
     }
+
     engine.submit(chunk(chunk_id(1), 5, 4 << 20)).await.unwrap();
     engine.record_horizon(Timestamp(99)).await.unwrap();
     engine.checkpoint().await.unwrap();
     while engine.compact_once(1 << 20).await.unwrap().has_more {}
     drop(engine);
+
     let (engine, report) = Engine::open(disk(&folder), options()).unwrap();
     assert_eq!(engine.horizon_found(), Timestamp(99));
     assert_eq!(
@@ -198,6 +201,7 @@ async fn a_restart_keeps_everything() {
             pattern(11 + number, 700)
         );
     }
+
     let part = engine
         .chunk(chunk_id(1), 100_000..3_000_000)
         .await
@@ -208,7 +212,8 @@ async fn a_restart_keeps_everything() {
     assert_eq!((facts.len_bytes, facts.digest), (4 << 20, [5; 32]));
 }
 
-/// The root of a fresh file system is not empty, and is as good a folder as any. Somebody's files are not a disk either.
+/// A fresh file system contains `lost+found`, but can still become a disk. A folder with unrelated files is refused, and is not
+/// mistaken for a disk.
 #[test]
 fn a_fresh_mount_becomes_a_disk() {
     let mount = tempfile::tempdir().unwrap();
@@ -231,7 +236,8 @@ fn a_fresh_mount_becomes_a_disk() {
     Engine::open(disk, options()).unwrap();
 }
 
-/// Figures, no judgement: `cargo test -p ringfort-storage-node --release --test engine -- --ignored --nocapture throughput`.
+/// Measures throughput, without asserting:
+/// `cargo test -p ringfort-engine --release --test engine -- --ignored --nocapture throughput`.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
 async fn throughput() {

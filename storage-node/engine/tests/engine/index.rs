@@ -1,4 +1,4 @@
-//! The index file: what rots in it, what a power loss tears, and calls that fail while others read it.
+//! Tests of the index file under bit rot, power losses, and calls that fail while other threads read it.
 use crate::scrub::{check_whole, filled, whole_chunk};
 use crate::support::*;
 use ringfort_engine::disk::Disk;
@@ -7,7 +7,7 @@ use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::id::ClusterId;
 use std::sync::Arc;
 
-/// Blocks of the index file that hold something, but for redb's header.
+/// Returns the offsets of the index file's non-empty blocks, except for redb's header.
 fn blocks_in_use(disk: &SimulatedDisk) -> Vec<u64> {
     const BLOCK_LEN: usize = 4104;
     let bytes = disk.bytes("index.redb").unwrap();
@@ -16,7 +16,7 @@ fn blocks_in_use(disk: &SimulatedDisk) -> Vec<u64> {
     used.map(|(number, _)| number * BLOCK_LEN as u64).collect()
 }
 
-/// redb has every page in memory and would notice after the next start only.
+/// redb has every page cached, so without a scrub it would notice the damage only after the next start.
 #[test]
 fn rotten_blocks_of_the_index_are_copied_away_while_they_can_be_read() {
     let disk = SimulatedDisk::new(1);
@@ -54,7 +54,7 @@ fn a_rotten_header_of_the_index_is_found() {
     assert_eq!(now(engine.walk_index(None)).unwrap(), None);
 }
 
-/// What a power loss tears in the middle of a checkpoint was free before, and nobody reads it.
+/// A power loss during a checkpoint can only tear blocks that were free, so nothing reads them afterwards.
 #[test]
 fn blocks_that_a_power_loss_tore_are_no_rot() {
     let mut torn = 0;
@@ -83,12 +83,13 @@ fn blocks_that_a_power_loss_tore_are_no_rot() {
     assert!(torn > 5, "{torn}");
 }
 
-/// Writers wait for checkpoints, so none of these may wait for the copy; and what they bring is in it.
+/// Writers wait for checkpoints, so a checkpoint must not wait for the copy to finish. The copy must still include its changes.
 #[test]
 fn checkpoints_go_on_while_the_index_is_copied() {
     let disk = SimulatedDisk::new(1);
     let (engine, mut written) = filled(&disk);
     now(engine.checkpoint()).unwrap();
+
     let mut time = 1_000;
     let renewed = with_turns(engine.renew_index(None), || {
         for number in 0..12 {
@@ -105,7 +106,8 @@ fn checkpoints_go_on_while_the_index_is_copied() {
     });
     renewed.unwrap();
     assert!(time > 1_012, "nobody got a turn");
-    // The deletes may have taken some of those that were there at first.
+
+    // The deletes above may have removed some of the initial chunks.
     let chunks = engine.scan_chunks(None, 1_000).unwrap();
     written.retain(|_, mutation| match mutation {
         Mutation::Chunk { id, .. } => chunks.iter().any(|(one, _)| one == id),
@@ -113,6 +115,7 @@ fn checkpoints_go_on_while_the_index_is_copied() {
     });
     assert_eq!(now(engine.walk_index(None)).unwrap(), None);
     check_whole(&engine, &written);
+
     drop(engine);
     disk.crash();
     let (engine, report) = open(&disk, options());
@@ -120,11 +123,11 @@ fn checkpoints_go_on_while_the_index_is_copied() {
     check_whole(&engine, &written);
 }
 
-/// Writes a little and makes a checkpoint that does not find room, or a disk that takes it.
+/// Writes some rows, and then tries a checkpoint on a disk that is full or fails a call. Returns whether the checkpoint failed.
 fn fail_checkpoint(engine: &Engine, disk: &SimulatedDisk, time: u64, after: u64) -> bool {
     for number in 0..40 {
         let key = object(&format!("more{number}"));
-        // Refused after a sync that failed.
+        // The write is refused if an earlier sync has failed.
         drop(write(engine, row(&key, time, 10)));
     }
     match time % 2 {
@@ -137,7 +140,7 @@ fn fail_checkpoint(engine: &Engine, disk: &SimulatedDisk, time: u64, after: u64)
     is_failed
 }
 
-/// Whoever reads the index for long meets checkpoints that fail. Nothing is wrong with the index then, nor with the disk.
+/// Checkpoints may fail during a long read of the index. The reader must not conclude that the index or the disk is damaged.
 #[test]
 fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
     let (mut failed, mut lost) = (0, 0);
@@ -145,15 +148,16 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
         let disk = SimulatedDisk::new(after);
         let (engine, written) = filled(&disk);
         now(engine.checkpoint()).unwrap();
+
         let mut time = 1_000;
         let mut disturb = || {
             time += 1;
             failed += u32::from(fail_checkpoint(&engine, &disk, time, after));
         };
         let renewed = with_turns(engine.renew_index(None), &mut disturb);
-        // Eight failures in a row would close the disk.
+        // Let one checkpoint succeed, because eight failures in a row would close the disk.
         drop(now(engine.checkpoint()));
-        // Each failure may make the walk begin again, so its last attempt needs some quiet.
+        // Each failure may restart the walk, so stop the failures before its last attempt.
         let mut turns = 0;
         let walked = with_turns(engine.walk_index(None), || {
             turns += 1;
@@ -161,9 +165,10 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
                 disturb();
             }
         });
+
         let stats = engine.stats();
         if stats.is_lost {
-            // It was a sync.
+            // The injected fault hit a sync, which rightly closes the disk.
             lost += 1;
             continue;
         }
@@ -183,6 +188,7 @@ fn an_index_that_cannot_be_read_is_in_doubt_and_built_anew_at_the_next_start() {
     now(engine.checkpoint()).unwrap();
     engine.quiet();
     drop(engine);
+
     let without_cache = EngineOptions {
         index_cache_bytes: 0,
         ..options()
@@ -191,6 +197,7 @@ fn an_index_that_cannot_be_read_is_in_doubt_and_built_anew_at_the_next_start() {
     for block in 1..disk.bytes("index.redb").unwrap().len() as u64 / 4104 {
         assert!(disk.flip_bit("index.redb", block * 4104 + 9, 1));
     }
+
     assert!(now(engine.walk_index(None)).unwrap().is_some());
     let refused = now(engine.renew_index(None));
     assert!(
@@ -203,6 +210,7 @@ fn an_index_that_cannot_be_read_is_in_doubt_and_built_anew_at_the_next_start() {
             .iter()
             .all(|name| name != "index-renewed")
     );
+
     engine.doubt_index("its blocks are rotten");
     let stats = engine.stats();
     assert!(
@@ -211,13 +219,14 @@ fn an_index_that_cannot_be_read_is_in_doubt_and_built_anew_at_the_next_start() {
             .is_some_and(|why| why.contains("restart the node"))
     );
     assert!(!stats.is_lost);
+
     drop(engine);
     let (engine, report) = open(&disk, options());
     assert!(report.index_rebuilt.is_some() && report.lost_partitions.is_empty());
     check_whole(&engine, &written);
 }
 
-/// The power goes at each step of the copy and of its taking the old one's place.
+/// The power fails at many points while the index is copied, and while the copy replaces the old file.
 #[test]
 fn a_crash_while_the_index_is_copied_costs_nothing() {
     for after in (1..5_000).step_by(3) {
@@ -225,11 +234,13 @@ fn a_crash_while_the_index_is_copied_costs_nothing() {
         let (engine, written) = filled(&disk);
         now(engine.checkpoint()).unwrap();
         engine.quiet();
+
         disk.crash_after(after);
         let renewed = now(engine.renew_index(None));
         let is_over = renewed.is_ok();
         drop(engine);
         disk.crash();
+
         let (engine, report) = open(&disk, options());
         assert_eq!(report.index_rebuilt, None, "crash at operation {after}");
         assert!(
@@ -247,7 +258,7 @@ fn a_crash_while_the_index_is_copied_costs_nothing() {
     panic!("it never ends");
 }
 
-/// The same with threads, as in production: some read all the while, and none of them is told of anything.
+/// With real threads, as in production: readers run the whole time while checkpoints fail, and never see an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_reads_notices_no_checkpoint_that_fails() {
     let disk = SimulatedDisk::new(1);
@@ -264,6 +275,7 @@ async fn who_reads_notices_no_checkpoint_that_fails() {
         engine.submit(row(key, 10, 0)).await.unwrap();
     }
     engine.checkpoint().await.unwrap();
+
     let writer = Arc::new(());
     let writers = Arc::downgrade(&writer);
     std::thread::scope(|threads| {
@@ -297,9 +309,10 @@ async fn who_reads_notices_no_checkpoint_that_fails() {
                 }
             });
         });
-        // A panic drops it too, so the readers always stop.
+        // Dropping this stops the readers. A panic drops it too, so the test cannot hang.
         drop(writer);
     });
+
     let stats = engine.stats();
     assert_eq!((stats.index_doubt, stats.writes_closed), (None, None));
 }
@@ -320,21 +333,24 @@ async fn a_scan_in_file_order_takes_few_seeks_and_notices_any_flipped_bit() {
             Ok(false),
             "an SSD is walked"
         );
+
         disk.set_seek_time(SEEK);
         assert_eq!(engine.scan_index_file().await, Ok(is_aligned));
         if !is_aligned {
             continue;
         }
         assert!(disk.simulated_time() < 8 * SEEK);
+
         let bytes = disk.bytes("index.redb").unwrap();
         let key = bytes.windows(7).position(|it| it == b"photos/").unwrap();
-        // Its magic, the first checksum, and a leaf.
+        // Damage the file's magic, its first checksum, and a leaf page in turn.
         for at in [0, 4_096, key as u64] {
             for is_whole in [false, true] {
                 assert!(disk.flip_bit("index.redb", at, 3));
                 assert_eq!(engine.scan_index_file().await, Ok(is_whole), "{at}");
             }
         }
+
         let (file, zeros) = (disk.open("index.redb").unwrap(), [0; 4_096]);
         file.write_all_at(key as u64 / 4_096 * 4_096, &[std::io::IoSlice::new(&zeros)])
             .unwrap();

@@ -139,7 +139,7 @@ fn without_its_folder_a_disk_waits_for_an_operator() {
     fill(&engine, 20);
     drop(engine);
     assert!(!reopens(&disk, options(), 20));
-    // The old index in the folder gives way to the new one.
+    // Moving the index again replaces the outdated file in the index folder.
     now(open(&disk, with_folder(&ssd)).0.upgrade_index(None)).unwrap();
     assert!(!reopens(&disk, with_folder(&ssd), 20) && disk.bytes(INDEX).is_none());
 }
@@ -174,7 +174,7 @@ fn the_index_of_a_copy_is_rebuilt() {
 #[test]
 fn a_disk_that_is_behind_its_index_does_not_open() {
     let (engine, disk, ssd) = moved();
-    // Begins a segment, so that only its end will be missing.
+    // This large row starts a new segment, so that the copy will lack only the end of a segment, not a whole file.
     write(&engine, row(&object("first"), 20, 15_000)).unwrap();
     let earlier = disk.copy_of_synced();
     write(&engine, row(&object("later"), 20, 0)).unwrap();
@@ -192,6 +192,7 @@ fn a_lost_index_hides_no_lost_segment() {
     fill(&engine, 20);
     engine.quiet();
     drop(engine);
+
     for (number, name) in (1..).zip(segments(&disk)) {
         let disk = disk.copy_of_synced();
         let is_empty = disk.bytes(&name).unwrap().len() < 5_000;
@@ -201,6 +202,7 @@ fn a_lost_index_hides_no_lost_segment() {
             55,
             1
         ));
+
         let reader = LogReader::open(shared(&disk)).unwrap().unwrap();
         assert_eq!(
             reader.missing_segments(),

@@ -1,4 +1,4 @@
-//! What a disk with many segments asks of the process that serves it: files, reads at the start, memory.
+//! Tests of what a disk with many segments costs in open files, reads at startup, and memory.
 
 use crate::support::*;
 use ringfort_engine::disk::Disk;
@@ -20,7 +20,7 @@ fn small_segments() -> EngineOptions {
     }
 }
 
-/// Each of them twice, the second time smaller.
+/// Writes each row twice, the second time with a smaller body.
 fn write_rows(engine: &Engine) {
     for (time, len) in [(10, 3_000), (10_000, 1_000)] {
         for number in 0..ROWS {
@@ -38,7 +38,7 @@ fn check_rows(engine: &Engine) {
     }
 }
 
-/// A 16 TB disk has 65,536 segments and more, and a process may open 1,024 files where nobody has raised that.
+/// A 16 TB disk has over 60,000 segments, but by default a process may open only 1,024 files.
 #[test]
 fn hundreds_of_segments_need_few_files() {
     let disk = SimulatedDisk::new(1);
@@ -59,7 +59,7 @@ fn hundreds_of_segments_need_few_files() {
     check_rows(&engine);
 }
 
-/// The checkpoint says what is in them. To ask each file costs a spinning disk the better part of an hour.
+/// The checkpoint already describes these segments. Opening each file would take a large spinning disk many minutes.
 #[test]
 fn a_start_opens_no_segment_below_the_checkpoint() {
     let disk = SimulatedDisk::new(1);
@@ -79,7 +79,7 @@ fn a_start_opens_no_segment_below_the_checkpoint() {
     check_rows(&engine);
 }
 
-/// Writes wait for both: the horizon before a promise, compaction on a full disk.
+/// Writes wait for the promise horizon to be recorded, and on a full disk for compaction. So neither may queue behind reads.
 #[tokio::test(start_paused = true)]
 async fn what_writes_wait_for_does_not_stand_behind_reads() {
     let disk = SimulatedDisk::new(1);
@@ -99,8 +99,8 @@ async fn what_writes_wait_for_does_not_stand_behind_reads() {
     assert!(read.iter().all(|bytes| bytes.as_ref().unwrap().is_some()));
 }
 
-/// Figures, no judgement: what a start of a disk with 60,000 segments takes, as 16 TB have. In a folder in memory.
-/// `cargo test -p ringfort-storage-node --release --test engine -- --ignored --nocapture sixty_thousand`.
+/// Measures, without asserting, how long a disk with 60,000 segments (16 TB) takes to open. Uses a folder in memory.
+/// `cargo test -p ringfort-engine --release --test engine -- --ignored --nocapture sixty_thousand`.
 #[test]
 #[ignore = "a measurement"]
 #[allow(

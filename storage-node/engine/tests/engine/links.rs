@@ -22,7 +22,7 @@ fn new_engine(disk: &SimulatedDisk) -> Engine {
     engine
 }
 
-/// Chunk 1.
+/// Returns chunk 1, which the tests link to.
 fn source() -> Mutation {
     whole_chunk(chunk_id(1), 1, LEN)
 }
@@ -36,7 +36,7 @@ fn delete(engine: &Engine, number: u8) {
     write(engine, Mutation::DeleteChunk { id }).unwrap();
 }
 
-/// Leaves the segment so far with much garbage, and begins another.
+/// Fills the current segment with garbage until the writer begins the next one.
 fn roll(engine: &Engine) {
     let segment = engine.newest_segment();
     while engine.newest_segment() == segment {
@@ -45,7 +45,7 @@ fn roll(engine: &Engine) {
     }
 }
 
-/// The source is in the first segment. The links 2 and 3 are in the second, which is closed too.
+/// Returns an engine with the source chunk in its first segment, and links 2 and 3 in its second. Both segments are closed.
 fn linked(disk: &SimulatedDisk) -> Engine {
     let engine = new_engine(disk);
     write(&engine, source()).unwrap();
@@ -92,7 +92,7 @@ fn a_link_survives_its_source_and_its_segment() {
         delete(&engine, 1);
         delete(&engine, 3);
         assert_holds(&rebuilt(&disk), &[2, 4]);
-        // In the smallest steps.
+        // Compact in the smallest possible steps.
         while now(engine.compact_once(1)).unwrap().has_more {}
         assert_eq!(engine.segments_left(&[FIRST, SECOND]), 0);
         assert_holds(&engine, &[2, 4]);
@@ -107,7 +107,7 @@ fn a_link_outlives_the_segment_of_its_own_record() {
     let disk = SimulatedDisk::new(1);
     let engine = new_engine(&disk);
     write(&engine, source()).unwrap();
-    // This keeps the first segment.
+    // This large live chunk keeps the first segment from being compacted.
     write(&engine, chunk(chunk_id(9), 9, 14_000)).unwrap();
     roll(&engine);
     link_as(&engine, 2).unwrap();
@@ -254,7 +254,7 @@ fn a_copy_of_the_index_has_the_links() {
     assert_holds(&engine, &[1, 2, 3]);
 }
 
-/// Moves and rebuilds send each id separately, and so does compaction.
+/// Moves, rebuilds and compaction write each link out as a whole chunk, so the disk must keep room for that.
 #[test]
 fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     const BYTES: u64 = 100_000;
@@ -269,7 +269,7 @@ fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     now(engine.checkpoint()).unwrap();
     disk.set_capacity(Some(disk.used_bytes() + 28 * BYTES));
     let free = engine.free_bytes_now();
-    // All at once, so that they share commits.
+    // Submit all links at once, so that they share commits.
     let commits = Vec::from_iter((2..60).map(|it| engine.submit(link(chunk_id(it), &source))));
     while engine.step() {}
     let outcomes = Vec::from_iter(commits.into_iter().map(|mut it| it.now().unwrap()));

@@ -1,8 +1,8 @@
-//! Random mutations against a simple model, power lost at any operation, also in the middle of recovery.
+//! Compares random mutations with a simple model, while the power fails at any operation, even during recovery.
 //!
-//! What was acknowledged is there; what was not is wholly there or wholly absent, and once seen after a start it stays
-//! so; the highest ballot counts; an index built anew from the segments says the same. A link is a chunk like any other, whatever
-//! becomes of its source. When everything is deleted, all space returns.
+//! Every acknowledged change survives. Any other change is wholly present or wholly absent, and stays as the next start finds it.
+//! The highest ballot wins, and a rebuilt index has the same contents. A link behaves like any other chunk, whatever happens to
+//! its source. When everything is deleted, all space returns.
 
 use crate::index_folder::{INDEX, put_index};
 use crate::reclaim::compact_all;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 const KEYS: u64 = 6;
 const CHUNKS: u8 = 7;
 
-/// All states that a thing may be in.
+/// The states that a row, chunk or fact may be in, given that unacknowledged changes may or may not have happened.
 #[derive(Clone, Debug)]
 struct Possible<T>(BTreeSet<T>);
 
@@ -34,7 +34,7 @@ impl<T: Ord + Clone> Possible<T> {
         Self(BTreeSet::from([state]))
     }
 
-    /// A change that happened, or that may have happened.
+    /// Applies a change to every possible state. Unless the change `is_sure`, the old states remain possible too.
     fn change(&mut self, is_sure: bool, change: impl Fn(&T) -> T) {
         let mut changed: BTreeSet<T> = self.0.iter().map(change).collect();
         if !is_sure {
@@ -46,9 +46,9 @@ impl<T: Ord + Clone> Possible<T> {
 
 #[derive(Clone, Debug)]
 struct Model {
-    /// Ballot and body length.
+    /// The possible ballots and body lengths of each row.
     rows: BTreeMap<RowKey, Possible<Option<(Ballot, usize)>>>,
-    /// Tag and length.
+    /// The possible contents of each chunk: the tag that generates its bytes, and its length.
     chunks: BTreeMap<u8, Possible<Option<(u64, usize)>>>,
     floor: Possible<Ballot>,
     bound: Possible<Timestamp>,
@@ -66,7 +66,7 @@ enum Change {
     Row(RowKey, Ballot, usize),
     Drop(RowKey, Ballot),
     Chunk(u8, u64, usize),
-    /// A chunk with this tag and length, from the source that is named last.
+    /// A link: its id, the tag and length of its bytes, and the id of its source.
     Link(u8, u64, usize, u8),
     DeleteChunk(u8),
     Floor(Ballot),
@@ -117,7 +117,7 @@ impl Model {
         }
     }
 
-    /// Notes what has become of a change.
+    /// Updates the model with a change's outcome. A change that failed may still have happened, except for a refused link.
     fn note(&mut self, change: &Change, outcome: &Result<(), EngineError>) {
         if !matches!(outcome, Err(EngineError::NotLinked(_))) {
             self.change(change, outcome.is_ok());
@@ -144,13 +144,14 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
     // Mostly rising ballots, some from the past.
     let time = 1 + step * 4 - random.below(step * 4 + 1).min(random.below(12));
     let id = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
+
     let kind = match model.prefers_chunks && random.chance(3, 4) {
         true => [6, 6, 8, 13, 13, 13][usize::try_from(random.below(6)).unwrap()],
         false => random.below(16),
     };
     match kind {
         0..5 => {
-            // The engine is told one value a ballot, as the protocol does.
+            // Spread the ballots, because the protocol never gives two values the same ballot.
             Change::Row(key, ballot(time * 64 + random.below(64)), len)
         }
         5 => {
@@ -187,7 +188,7 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
     }
 }
 
-/// A chunk whose digest no other bytes have.
+/// Returns a chunk whose digest is unique to its tag and length.
 fn distinct_chunk(id: u8, tag: u64, len: usize) -> Mutation {
     let mut stored = chunk(chunk_id(id), tag, len);
     if let Mutation::Chunk { digest, .. } = &mut stored {
@@ -224,7 +225,7 @@ fn mutation_of(change: &Change) -> Mutation {
     }
 }
 
-/// What an engine holds, read through its public surface, bytes checked.
+/// An engine's contents, read through its public methods. The bytes have been verified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Held {
     rows: BTreeMap<RowKey, Option<(Ballot, usize)>>,
@@ -246,10 +247,11 @@ fn held(engine: &Engine, model: &Model) -> Held {
         });
         rows.insert(key.clone(), found);
     }
+
     let mut chunks = BTreeMap::new();
     for (id, possible) in &model.chunks {
         let found = read_chunk(engine, chunk_id(*id)).map(|bytes| {
-            // The facts beside it say which tag it must be; the bytes must be that one's.
+            // The bytes must match one of the states that the model allows for this chunk.
             let states = possible.0.iter().flatten();
             let mut fitting =
                 states.filter(|(tag, len)| *len == bytes.len() && bytes == pattern(*tag, *len));
@@ -260,6 +262,7 @@ fn held(engine: &Engine, model: &Model) -> Held {
         assert_eq!(engine.has_chunk(chunk_id(*id)).unwrap(), found.is_some());
         chunks.insert(*id, found);
     }
+
     let facts = engine.partition(partition_of_facts());
     let held = Held {
         rows,
@@ -272,7 +275,7 @@ fn held(engine: &Engine, model: &Model) -> Held {
     held
 }
 
-/// Lists and counts say what single reads say.
+/// Asserts that listings, counts and checksums agree with the single reads in `held`.
 fn check_lists(engine: &Engine, held: &Held) {
     let rows: Vec<_> = held.rows.iter().filter(|(_, row)| row.is_some()).collect();
     let (parts, objects): (Vec<_>, Vec<_>) =
@@ -288,7 +291,8 @@ fn check_lists(engine: &Engine, held: &Held) {
         .collect();
     wanted.sort();
     assert_eq!(listed, wanted);
-    // The same in pages of one.
+
+    // List again, with one row per page.
     let mut paged = Vec::new();
     let mut from: Bound<Vec<u8>> = Bound::Unbounded;
     loop {
@@ -304,12 +308,14 @@ fn check_lists(engine: &Engine, held: &Held) {
         paged.push((key, row.ballot));
     }
     assert_eq!(paged, wanted);
+
     let listed_parts = engine
         .scan_parts(BUCKET, &part("k", 1).key, UPLOAD, 0, 100)
         .unwrap();
     assert_eq!(listed_parts.len(), parts.len());
     let chunks = held.chunks.values().flatten().count();
     assert_eq!(engine.scan_chunks(None, 100).unwrap().len(), chunks);
+
     for page in [1, 7, 1_000] {
         assert_eq!(engine.wrong_digests(page).unwrap(), [], "pages of {page}");
     }
@@ -323,7 +329,7 @@ fn check_lists(engine: &Engine, held: &Held) {
     );
 }
 
-/// Free space leaves room to write out everything that is held.
+/// Asserts that the space accounting leaves room to write out every link as a whole chunk.
 fn check_space(engine: &Engine, disk: &SimulatedDisk, held: &Held) {
     let written = engine.bytes_from(ScrubCursor::default());
     let claimed = written + (disk.free_bytes().unwrap() - engine.free_bytes_now());
@@ -333,7 +339,7 @@ fn check_space(engine: &Engine, disk: &SimulatedDisk, held: &Held) {
     assert!(stats.live_bytes >= lengths.sum());
 }
 
-/// What is held must be possible; from now on it is the only possibility.
+/// Asserts that the model allows what the engine holds, and then narrows the model to exactly that.
 fn settle(model: &mut Model, held: &Held, seed: u64) {
     for (key, found) in &held.rows {
         let possible = model.rows.get_mut(key).unwrap();
@@ -343,6 +349,7 @@ fn settle(model: &mut Model, held: &Held, seed: u64) {
         );
         *possible = Possible::only(*found);
     }
+
     for (id, found) in &held.chunks {
         let possible = model.chunks.get_mut(id).unwrap();
         assert!(
@@ -351,6 +358,7 @@ fn settle(model: &mut Model, held: &Held, seed: u64) {
         );
         *possible = Possible::only(*found);
     }
+
     assert!(
         model.floor.0.contains(&held.floor),
         "seed {seed}: floor {held:?}"
@@ -363,6 +371,7 @@ fn settle(model: &mut Model, held: &Held, seed: u64) {
         model.generation.0.contains(&held.generation),
         "seed {seed}: generation {held:?}"
     );
+
     model.floor = Possible::only(held.floor);
     model.bound = Possible::only(held.bound);
     model.generation = Possible::only(held.generation);
@@ -387,7 +396,7 @@ fn act(engine: &Engine, disk: &SimulatedDisk, model: &mut Model, random: &mut Ra
             }
         }
         _ => {
-            // A group: what is submitted before the writer's next step shares a commit as far as it fits.
+            // Submit several changes before the writer's next step, so that they share a commit if they fit.
             let group = 1 + random.below(5);
             let changes: Vec<_> = (0..group)
                 .map(|n| {
@@ -405,7 +414,7 @@ fn act(engine: &Engine, disk: &SimulatedDisk, model: &mut Model, random: &mut Ra
     }
 }
 
-/// Returns the number of steps, segments and links.
+/// Runs one seed through four crashes. Returns the number of steps, segments and links.
 fn run(seed: u64) -> (u64, usize, u64) {
     let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let disk = SimulatedDisk::new(seed);
@@ -417,17 +426,18 @@ fn run(seed: u64) -> (u64, usize, u64) {
         removals_at_once: few(&mut random, 3),
         ..options()
     };
-    // Index, anchor, the newest segment and its follower, and what is being read.
+    // Allow only the files that the engine needs: the index, the anchor, the current and the next segment, and those being read.
     disk.set_files_max(Some(6 + options.segments_open));
     let mut engine = create(&disk, options.clone());
     let mut model = Model::new();
     model.prefers_chunks = random.chance(1, 2);
     let mut step = 1;
+
     for _life in 0..4 {
         let operations_max = match (random.chance(1, 3), model.prefers_chunks) {
             (true, _) => 15,
             (false, false) => 150,
-            // Long enough to link, delete and compact in one life.
+            // Allow enough operations to link, delete and compact before the next crash.
             (false, true) => 400,
         };
         disk.crash_after(1 + random.below(operations_max));
@@ -438,14 +448,16 @@ fn run(seed: u64) -> (u64, usize, u64) {
             act(&engine, &disk, &mut model, &mut random, step);
             step += 1;
         }
+
         drop(engine);
-        // A process that dies alone leaves its unsynced bytes in the page cache: the next one sees them, and the power
-        // may still take them.
+        // If only the process dies, its unsynced bytes stay in the page cache. The next process sees them, but a later power loss
+        // may still drop them.
         if random.chance(1, 3) {
             disk.kill();
         } else {
             disk.crash();
         }
+
         // Often the power goes again while the disk is being opened.
         while random.chance(1, 3) {
             disk.crash_after(1 + random.below(25));
@@ -454,6 +466,7 @@ fn run(seed: u64) -> (u64, usize, u64) {
             drop(opened);
             disk.crash();
         }
+
         let opened = Engine::open(shared(&disk), options.clone());
         let (opened, report) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         engine = opened;
@@ -464,6 +477,7 @@ fn run(seed: u64) -> (u64, usize, u64) {
         let found = held(&engine, &model);
         settle(&mut model, &found, seed);
         check_space(&engine, &disk, &found);
+
         if random.chance(1, 3) {
             drop(engine);
             disk.crash();
@@ -484,6 +498,7 @@ fn run(seed: u64) -> (u64, usize, u64) {
             );
         }
     }
+
     let segments = segments(&disk).len();
     compact_all(&engine);
     drop(engine);
@@ -516,8 +531,8 @@ fn delete_all(disk: &SimulatedDisk, model: &mut Model, seed: u64) {
     assert_eq!(held(&rebuilt, model), found, "seed {seed}");
 }
 
-/// Many starts with few changes in between, so that compaction deletes the newest records too. The disk goes on with a rebuilt
-/// index, and with one damaged slot of its anchor.
+/// Restarts often, with few changes in between, so that compaction deletes even the newest records. Some starts rebuild the
+/// index, and some find one slot of the anchor damaged.
 fn run_short_lives(seed: u64) {
     let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let disk = SimulatedDisk::new(seed);
@@ -532,6 +547,7 @@ fn run_short_lives(seed: u64) {
         Change::DeleteChunk(1),
     ];
     let mut changes: Vec<_> = rows.chain(chunks).collect();
+
     for life in 1..8 {
         for change in changes {
             let outcome = write(&engine, mutation_of(&change));
@@ -541,6 +557,7 @@ fn run_short_lives(seed: u64) {
         if random.chance(2, 3) {
             compact_all(&engine);
         }
+
         engine.quiet();
         drop(engine);
         disk.crash();
@@ -554,6 +571,7 @@ fn run_short_lives(seed: u64) {
         (engine, _) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let found = held(&engine, &model);
         settle(&mut model, &found, seed);
+
         changes = match random.below(5) {
             0 => vec![random_change(&mut random, life, &model)],
             1 | 2 => vec![Change::Drop(key(random.below(KEYS)), ballot(1))],
@@ -614,7 +632,7 @@ impl Devices {
         }
     }
 
-    /// The index of a copy that has gone its own way, or of another disk.
+    /// Returns an index file that this disk must not trust: that of a clone that has diverged, or of another disk.
     fn strange_index(&self, model: &Model, random: &mut Random, step: u64) -> Option<Vec<u8>> {
         let mut other = self.copy();
         let options = other.options(random);
@@ -638,8 +656,8 @@ impl Devices {
     }
 }
 
-/// The index is converted or moved, and either device fails. Between two lives, the index may be lost, or exchanged for an older
-/// one, a copy's or another disk's. None of that may cost a record or an identity.
+/// Converts or moves the index while either device fails. Between two starts, the index may be lost, or replaced by an older
+/// index, a clone's or another disk's. The disk must keep all its records and its identity.
 fn run_with_wrong_indexes(seed: u64) {
     let random = &mut Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let devices = Devices {
@@ -651,6 +669,7 @@ fn run_with_wrong_indexes(seed: u64) {
     let mut engine = create(disk, devices.options(random));
     let (mut model, mut indexes, mut is_upgraded, mut step) = (Model::new(), vec![None], false, 1);
     model.prefers_chunks = random.chance(1, 2);
+
     for _life in 0..5 {
         devices.fail_one_within(300, random);
         for _ in 0..30 {
@@ -666,6 +685,7 @@ fn run_with_wrong_indexes(seed: u64) {
                 _ => turn(),
             }
         }
+
         devices.restart(random);
         drop(engine);
         if random.chance(1, 4) {
@@ -680,12 +700,14 @@ fn run_with_wrong_indexes(seed: u64) {
                 index.and_then(Option::as_deref),
             );
         }
+
         while random.chance(1, 3) {
             devices.fail_one_within(50, random);
             let opened = Engine::open(shared(disk), devices.options(random));
             assert!(opened.is_ok() || devices.is_down(), "{opened:?}");
             devices.restart(random);
         }
+
         let report;
         (engine, report) = open(disk, devices.options(random));
         assert!(

@@ -1,4 +1,4 @@
-//! Compaction keeps everything that counts, and room really comes back.
+//! Compaction keeps every live record, and really frees space.
 use crate::scrub::{leave, mend, scrub};
 use crate::support::*;
 use ringfort_engine::disk::simulated::{DiskOperation, Random, SimulatedDisk};
@@ -39,14 +39,16 @@ fn room_comes_back_and_nothing_is_lost() {
     )
     .unwrap();
     write(&engine, Mutation::DeleteChunk { id: chunk_id(0) }).unwrap();
+
     let kept_open = read_row(&engine, &object("k1")).unwrap();
     let freed = compact_all(&engine);
     assert!(freed > 300_000, "{freed} bytes freed");
-    // The file that a reader holds open counts until it lets go; here the simulation keeps it for ever.
+    // A row that was looked up before compaction stays readable, because it holds its segment's file open.
     assert_eq!(now(engine.body(&kept_open)).unwrap(), pattern(302, 1500));
     let stats = engine.stats();
     assert!(stats.garbage_bytes < stats.live_bytes, "{stats:?}");
     assert!(segments(&disk).len() < 6, "{:?}", segments(&disk));
+
     drop(engine);
     disk.crash();
     let rebuilt = disk.copy_of_synced();
@@ -89,7 +91,7 @@ fn small_records_are_copied_a_thousand_at_a_time() {
     assert_eq!(engine.stats().commits - before, 5);
 }
 
-/// What nobody deletes keeps its segment for ever. The records of what was removed since must not stay beside it as long.
+/// A segment whose data is never deleted could stay forever. It must not keep the records of all later removals alive.
 #[test]
 fn removals_do_not_pile_up_beside_a_cold_segment() {
     let disk = SimulatedDisk::new(1);
@@ -112,8 +114,8 @@ fn removals_do_not_pile_up_beside_a_cold_segment() {
     assert_eq!(read_chunk(&engine, chunk_id(0)).unwrap(), pattern(1, 4500));
 }
 
-/// A removal's record moves to a later segment than a row that was written after it under a lower ballot. A rebuild that
-/// took records by position would lose that row, or bring the removed one back.
+/// A row is removed, and written again with a lower ballot. Compaction then copies the removal to a position after the new row. A
+/// rebuild that ordered records by position would lose the new row, or bring the removed one back.
 #[test]
 fn a_moved_removal_removes_only_what_was_before_it() {
     let disk = SimulatedDisk::new(1);
@@ -123,7 +125,8 @@ fn a_moved_removal_removes_only_what_was_before_it() {
             write(&engine, row(&object("filler"), time, 4000)).unwrap();
         }
     };
-    // The first segment keeps enough alive to stay.
+
+    // Give the first segment enough live data that it is not compacted.
     for number in 0..3_u8 {
         write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
     }
@@ -138,7 +141,7 @@ fn a_moved_removal_removes_only_what_was_before_it() {
     )
     .unwrap();
     filler(1010, 1018);
-    // This segment stays where it is too.
+    // Keep the new row's segment from being compacted too.
     for number in 3..6_u8 {
         write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
     }
@@ -147,6 +150,7 @@ fn a_moved_removal_removes_only_what_was_before_it() {
         write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
     }
     filler(1012, 1030);
+
     compact_all(&engine);
     drop(engine);
     let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
@@ -157,9 +161,9 @@ fn a_moved_removal_removes_only_what_was_before_it() {
     );
 }
 
-/// A crash leaves a last commit of removals, and the next start writes them elsewhere: in their old place they count no
-/// more. A bit turns there in the head of a row, so that no scan meets it. The bytes that are missing must not be taken for
-/// those of the removals, or the segment goes with the row in it.
+/// After a crash, recovery copies the last commit's removals to a new segment, so the originals no longer count as live. Then a
+/// bit flips in the head of a row in the old segment, which hides the row from scans. Compaction must not attribute the row's
+/// live bytes to the removals, or it would delete the segment with the row in it.
 #[test]
 fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     let disk = SimulatedDisk::new(1);
@@ -169,6 +173,7 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     for key in &dropped {
         write(&engine, row(key, 10, 500)).unwrap();
     }
+
     let removals = dropped.iter().map(|key| {
         let (key, ballot) = (key.clone(), ballot(10));
         engine.submit(Mutation::DropRow { key, ballot })
@@ -180,6 +185,7 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
             .into_iter()
             .all(|mut one| one.now().unwrap().is_ok())
     );
+
     drop(engine);
     disk.kill();
     let (engine, report) = open(&disk, options());
@@ -187,6 +193,7 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     let name = [&BUCKET.0[..], &[6, 0], b"rotten"].concat();
     let (file, at) = find(&disk, &name).remove(0);
     assert!(disk.flip_bit(&file, at + 18, 1));
+
     let mut rot = Vec::new();
     for _ in 0..100 {
         let report = now(engine.compact_once(10_000)).unwrap();
@@ -203,7 +210,8 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     assert!(rot.iter().any(is_it), "{rot:?}");
     let row = read_row(&engine, &object("rotten")).unwrap();
     assert!(now(engine.body(&row)).is_err());
-    // Written anew, it needs the segment no more.
+
+    // Once the row is written again, the damaged segment can be deleted.
     write(&engine, super::support::row(&object("rotten"), 20, 100)).unwrap();
     now(engine.leave_segments(&[1])).unwrap();
     compact_all(&engine);
@@ -218,7 +226,7 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     );
 }
 
-/// Bytes that do not read back may have been a removal, which alone keeps a rebuild from bringing back what it removed.
+/// Unreadable bytes may have been a removal. Without that record, a rebuild would bring the removed row back.
 #[test]
 fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     let disk = SimulatedDisk::new(1);
@@ -228,9 +236,10 @@ fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
             write(&engine, row(&object("filler"), time, 4000)).unwrap();
         }
     };
+
     let key = object("deleted");
     write(&engine, row(&key, 10, 100)).unwrap();
-    // Its segment keeps enough alive to stay.
+    // Give the row's segment enough live data that it is not compacted.
     for number in 0..4_u8 {
         write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
     }
@@ -238,10 +247,12 @@ fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     let ballot = ballot(10);
     write(&engine, Mutation::DropRow { key, ballot }).unwrap();
     filler(1005, 1020);
+
     let name = [&BUCKET.0[..], &[7, 0], b"deleted"].concat();
     let found = find(&disk, &name);
     assert_eq!(found.len(), 2, "one in each of two segments");
     assert!(disk.flip_bit(&found[1].0, found[1].1 + 18, 1));
+
     compact_all(&engine);
     let left = segments(&disk);
     assert!(left.contains(&found[0].0) && !left.contains(&found[1].0));
@@ -250,7 +261,7 @@ fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     assert!(read_row(&engine, &object("deleted")).is_none());
 }
 
-/// Removes a row of ballot 10, in a finished segment that holds nothing else that counts. The segment before it must be half
+/// Removes a row of ballot 10, so that the removal is the only live record of a closed segment. The current segment must be half
 /// full.
 fn remove_in_the_next_segment(engine: &Engine, name: &str) {
     write(engine, row(&object("filler"), 1000, 12_000)).unwrap();
@@ -259,7 +270,7 @@ fn remove_in_the_next_segment(engine: &Engine, name: &str) {
     write(engine, row(&object("filler"), 1001, 12_000)).unwrap();
 }
 
-/// A file that stays, or that a power loss brings back, needs the removals of what it holds.
+/// A segment's deletion may fail, or a power loss may undo it. The removals of its rows must be kept until it is durably gone.
 #[test]
 fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     const PIECES: usize = 10;
@@ -269,7 +280,7 @@ fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     ] {
         for seed in 0..32 {
             let disk = SimulatedDisk::new(seed);
-            // Within twice the reserve, each segment goes before the next one is copied.
+            // With less than twice the reserve free, each segment is deleted before the next one is copied.
             disk.set_capacity(Some(64 << 20));
             let settings = EngineOptions {
                 reserve_bytes: (seed % 2) * (32 << 20),
@@ -298,7 +309,7 @@ fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
     for call in [DiskOperation::Remove, DiskOperation::SyncFolder] {
         let disk = SimulatedDisk::new(1);
         let engine = create(&disk, options());
-        // The chunk keeps its segment, so the removal has to be copied on.
+        // The chunk keeps the row's segment alive, so compaction must copy the row's removal.
         write(&engine, chunk(chunk_id(1), 1, 12_000)).unwrap();
         write(&engine, row(&object("deleted"), 10, 100)).unwrap();
         compact_all(&engine);
@@ -315,9 +326,9 @@ fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
     }
 }
 
-/// Rows that come and go, processes that die, so that the next one writes the last removals elsewhere, and one bit that turns
-/// anywhere. However much is compacted then, no segment goes with something in it that counts; and once what is rotten
-/// is mended, an index built anew knows neither more nor less.
+/// Writes and removes rows, kills the process so that recovery copies the last removals, and flips one random bit. Compaction
+/// must not delete a segment with a live record. Once the damage is repaired, a rebuilt index must have exactly the expected
+/// rows.
 #[test]
 fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() {
     let mut rotten = 0;
@@ -327,6 +338,7 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
         let mut engine = create(&disk, options());
         let mut rows: BTreeMap<u64, Mutation> = BTreeMap::new();
         let mut time = 10;
+
         for _life in 0..3 {
             for _ in 0..40 {
                 time += 1;
@@ -336,7 +348,7 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
                 write(&engine, new.clone()).unwrap();
                 rows.insert(number, new);
             }
-            // In one commit, the last one of the process.
+            // Put all removals into the last commit before the process is killed.
             let mut commits = Vec::new();
             for number in 0..random.below(30) {
                 if let Some(Mutation::Row { key, ballot, .. }) = rows.remove(&number) {
@@ -353,6 +365,7 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
             disk.kill();
             engine = open(&disk, options()).0;
         }
+
         let names = segments(&disk);
         let name = &names[usize::try_from(random.below(names.len() as u64 - 1)).unwrap()];
         let written = disk.bytes(name).unwrap().len() as u64;
@@ -364,6 +377,7 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
             lost.is_empty(),
             "seed {seed}: {lost:?} went with its segment"
         );
+
         let found = scrub(&engine);
         rotten += found.rotten.len();
         for one in &found.rotten {
@@ -372,6 +386,7 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
         leave(&engine, &found.bad_segments);
         engine.quiet();
         drop(engine);
+
         let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
         for number in 0..30 {
             let found = read_row(&engine, &object(&format!("k{number}")));
@@ -403,7 +418,8 @@ fn a_long_chunk_starts_on_a_page_and_reads_back_after_a_rebuild_of_the_index() {
     assert!(read_chunk(&engine, chunk_id(1)).unwrap() == data);
 }
 
-/// Each record gets a segment of its own, as on a disk without room. That is mostly padding, and so is its copy's.
+/// Each record gets its own segment, as on a full disk. Such a segment is mostly padding, and compacting it would produce another
+/// like it.
 #[test]
 fn padding_is_not_compacted_for_ever() {
     let options = EngineOptions {
@@ -418,7 +434,7 @@ fn padding_is_not_compacted_for_ever() {
     assert_eq!(engine.stats().records, 20);
 }
 
-/// Each copy gets a commit of its own, and so the same padding.
+/// With tiny steps, each copy gets its own commit, and so has as much padding as its original.
 #[test]
 fn copies_are_not_copied_again_until_something_changes() {
     let engine = create(&SimulatedDisk::new(1), options());
@@ -428,8 +444,8 @@ fn copies_are_not_copied_again_until_something_changes() {
     assert!((0..200).any(|_| !now(engine.compact_once(1)).unwrap().has_more));
 }
 
-/// Fills so much of the space above twice the reserve, overwrites at random, and deletes all. Returns the tenths of bytes that were
-/// logged for each byte overwritten.
+/// Fills `full_percent` of the space above twice the reserve, overwrites at random, and deletes everything. Returns the write
+/// amplification in tenths: 25 means 2.5 bytes logged for each byte overwritten.
 fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
     const LEN: u16 = 32 << 10;
     let (disk, mut random) = (SimulatedDisk::new(1), Random::new(1));
@@ -448,6 +464,7 @@ fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
         pattern(1, LEN.into()),
         0,
     );
+
     let mut put = |number: u64, len: u16| {
         time += 1;
         let mut new = row(&object(&format!("k{number}")), time, 0);
@@ -459,11 +476,13 @@ fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
         while now(engine.compact_once(1 << 20)).unwrap().has_more {}
         assert!(engine.free_bytes() > engine.reserve_bytes() * 3 / 2);
     };
+
     (0..keys).for_each(|number| put(number, LEN));
     (0..overwrites).for_each(|_| put(random.below(keys), LEN));
     let before = engine.stats().bytes_appended;
     (0..overwrites).for_each(|_| put(random.below(keys), LEN));
     let logged = engine.stats().bytes_appended - before;
+
     (0..keys).for_each(|number| put(number, 0));
     assert!(disk.used_bytes() < 3 << 20, "{:?}", engine.stats());
     logged * 10 / (overwrites * u64::from(LEN))

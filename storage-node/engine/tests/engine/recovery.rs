@@ -1,4 +1,4 @@
-//! Tear or rot: what recovery cuts, what it names, and when it gives up a disk.
+//! Tests of recovery: which torn writes it cuts off, which damage it reports, and when it gives up a disk.
 use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_engine::disk::Disk;
@@ -10,7 +10,8 @@ fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
     matches!(result, Err(EngineError::Corrupt { .. }))
 }
 
-/// An engine with a row, a chunk and a later row, all in commits of their own, stopped without a word.
+/// Returns a disk with a row, a chunk and another row, each in its own commit. Its engine has stopped without recording the last
+/// synced position.
 fn written() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -24,7 +25,7 @@ fn written() -> SimulatedDisk {
 fn rot(disk: &SimulatedDisk, bytes: &[u8]) {
     let found = find(disk, bytes);
     assert!(!found.is_empty(), "the bytes are on the disk");
-    // A copy that recovery made would heal the original.
+    // Damage every occurrence, because an intact copy that recovery has made would replace the original.
     for (name, at) in found {
         assert!(disk.flip_bit(&name, at + bytes.len() as u64 / 2, 3));
     }
@@ -40,7 +41,7 @@ fn a_bad_tail_above_the_known_synced_position_is_cut() {
     assert!(read_row(&engine, &object("b")).is_none());
 }
 
-/// A synced log of this many rows and no checkpoint, and options with which ten rows are enough for one.
+/// Returns a disk with `rows` synced rows after its last checkpoint, and options under which ten rows make a checkpoint due.
 fn long_log(rows: u64) -> (SimulatedDisk, EngineOptions) {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -87,6 +88,7 @@ fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
     let (engine, _) = open(&disk, options());
     engine.quiet();
     drop(engine);
+
     rot(&disk, &pattern(31, 3000));
     let (engine, report) = open(&disk, options());
     assert_eq!(report.lost_partitions, [PartitionId(5)].into());
@@ -98,11 +100,13 @@ fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
     );
     assert!(engine.partition(PartitionId(5)).is_lost());
     assert!(read_row(&engine, &object("a")).is_some());
-    // It stays so over checkpoints and starts, until the disk joins anew.
+
+    // The partition stays lost across checkpoints and restarts, until the disk joins it again.
     now(engine.checkpoint()).unwrap();
     drop(engine);
     let (engine, report) = open(&disk, options());
     assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+
     let epoch = ringfort_ring::id::Epoch(2);
     write(
         &engine,
@@ -153,7 +157,7 @@ fn a_rotten_superseded_row_means_nothing() {
 #[test]
 fn rot_that_nothing_can_name_ends_the_disk() {
     let disk = written();
-    // The name itself: the fields of the first row's record.
+    // Damage the key in the first row's record, so that the record cannot be identified.
     let needle = [&BUCKET.0[..], &[1, 0], b"a"].concat();
     rot(&disk, &needle);
     assert!(is_lost(Engine::open(shared(&disk), options())));
@@ -182,7 +186,8 @@ fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     );
 }
 
-/// Each start begins a segment, and compaction deletes the empty ones. No record then proves a later position than the anchor's.
+/// Each start begins a segment, and compaction deletes the empty ones. The anchor is then the only evidence of the synced
+/// position, so neither of its slots may point into a deleted segment.
 #[test]
 fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     for slot in [0, 4096] {
@@ -239,7 +244,8 @@ fn a_row_removed_after_a_rebuild_stays_removed() {
     assert!(read_row(&engine, &object("gone")).is_none());
 }
 
-/// Rows in segments of a few each, behind the note of when the disk joined two partitions. The first segment is gone.
+/// Returns a disk that has joined two partitions and written rows over several segments. Its first segment, which held the
+/// records of joining, is missing.
 fn without_its_first_segment() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -259,7 +265,7 @@ fn without_its_first_segment() -> SimulatedDisk {
     disk
 }
 
-/// The disk's identity is the one that it had joined as, though the note of that went with the segment.
+/// The disk must give up the identity under which it had joined, even though the record of that join was in the missing segment.
 #[test]
 fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
     let disk = without_its_first_segment();
@@ -272,12 +278,12 @@ fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
     let (engine, report) = open(&disk, options());
     assert!(engine.partition(PartitionId(5)).is_lost());
     assert!(report.missing_segments.is_empty(), "told once");
-    // Its rows still name the segment. Whoever asks for one must not wait for the file for ever.
+    // The index still points into the missing segment. A read must return rather than wait for the file.
     assert!(read_row(&engine, &object("k0")).is_some());
 }
 
-/// Compaction takes segments away too, so the others do not show that one is missing; and with it may go a removal, without
-/// which an older segment brings back what was removed.
+/// A rebuild cannot see from the remaining segments that one is missing, because compaction leaves gaps too. The missing segment
+/// may have held removals for any partition, so removed data could come back anywhere.
 #[test]
 fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     let disk = without_its_first_segment();
@@ -288,7 +294,7 @@ fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     assert_eq!(report.lost_partitions, both.into());
     assert!(both.iter().all(|one| engine.partition(*one).is_lost()));
     drop(engine);
-    // Told once; the disk is what it is until it joins anew.
+    // The missing segment is reported only once, but the partitions stay lost until the disk joins them again.
     let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
     assert!(report.missing_segments.is_empty());
     assert!(both.iter().all(|one| engine.partition(*one).is_lost()));
@@ -318,8 +324,8 @@ fn a_missing_segment_is_named_by_the_index() {
     assert_eq!(now(engine.body(&kept)).unwrap(), pattern(33, 6000));
 }
 
-/// What replicas compare must be the sums of what is left: else the replica differs from the others for ever, and the next
-/// scrub takes the index for wrong and closes the disk.
+/// The checksums that replicas compare must cover only the remaining chunks. Otherwise this replica would differ from the others
+/// forever, and the next scrub would find the index wrong and close the disk.
 #[test]
 fn the_chunks_of_a_missing_segment_are_in_no_sum() {
     let disk = SimulatedDisk::new(1);
@@ -362,6 +368,7 @@ fn a_damaged_index_is_built_anew() {
     }
     now(engine.checkpoint()).unwrap();
     drop(engine);
+
     let len = disk.bytes("index.redb").unwrap().len() as u64;
     let mut rebuilt = 0;
     for at in (0..len).step_by(997) {
@@ -372,7 +379,8 @@ fn a_damaged_index_is_built_anew() {
         let missing = (0..40)
             .filter(|number| !matches!(engine.row(&object(&format!("k{number}"))), Ok(Some(_))));
         if missing.count() > 0 {
-            // Met only when read: said so, never answered wrongly, and mended at the next start.
+            // The start did not notice the damage, but a read did. That must be reported, and the next start must rebuild the
+            // index.
             assert!(engine.stats().index_doubt.is_some());
             drop(engine);
             let (engine, report) = open(&copy, options());
@@ -392,9 +400,11 @@ fn a_body_that_rots_later_is_not_served() {
     let engine = create(&disk, options());
     write(&engine, row(&object("a"), 10, 500)).unwrap();
     write(&engine, chunk(chunk_id(1), 20, 150_000)).unwrap();
+
     rot(&disk, &pattern(11, 500));
     let stored = read_row(&engine, &object("a")).unwrap();
     assert!(is_lost(now(engine.body(&stored))));
+
     let (name, at) = find(&disk, &pattern(20, 150_000)).remove(0);
     assert!(disk.flip_bit(&name, at + 70_000, 1));
     // Only the second frame is rotten: the others are served.
@@ -403,12 +413,14 @@ fn a_body_that_rots_later_is_not_served() {
         .unwrap()
         .unwrap();
     assert_eq!(good, pattern(20, 150_000)[131_072..140_000]);
-    // Written again, the newer copy counts.
+
+    // Writing the chunk again repairs it, because the newer copy wins.
     write(&engine, chunk(chunk_id(1), 20, 150_000)).unwrap();
     assert_eq!(
         read_chunk(&engine, chunk_id(1)).unwrap(),
         pattern(20, 150_000)
     );
+
     // A sector that the disk refuses to read is rot too.
     let (name, at) = find(&disk, &pattern(20, 150_000)).pop().unwrap();
     disk.fail_reads(&name, at..at + 512);
@@ -430,6 +442,7 @@ fn compacted() -> SimulatedDisk {
     for time in 1000..1010 {
         put(row(&object("filler"), time, 4000));
     }
+
     for name in ["again", "gone"] {
         let (key, ballot) = (object(name), ballot(50));
         put(Mutation::DropRow { key, ballot });
@@ -439,6 +452,7 @@ fn compacted() -> SimulatedDisk {
     for time in 1010..1025 {
         put(row(&object("filler"), time, 4000));
     }
+
     now(engine.checkpoint()).unwrap();
     let before = segments(&disk);
     compact_all(&engine);
@@ -446,6 +460,7 @@ fn compacted() -> SimulatedDisk {
     engine.quiet();
     drop(engine);
     disk.crash();
+
     let after = segments(&disk);
     let (oldest, _) = find(&disk, &pattern(9, 100)).remove(0);
     let has_gap = before.iter().any(|it| *it > oldest && !after.contains(it));
@@ -453,7 +468,8 @@ fn compacted() -> SimulatedDisk {
     disk
 }
 
-/// With these, a rebuild makes its first checkpoint before the first gap of [`compacted`].
+/// Returns options under which a rebuild writes its first checkpoint before it reaches the first gap in the segments of
+/// [`compacted`].
 fn early_checkpoints() -> EngineOptions {
     EngineOptions {
         checkpoint_rows: 6,

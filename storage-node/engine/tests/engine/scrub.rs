@@ -1,4 +1,4 @@
-//! Scrub: whatever bit turns in what counts is found, named, and gone for good once it was written anew.
+//! A scrub finds and identifies any flipped bit in a live record. Once the record is rewritten, the damage is gone for good.
 use crate::support::*;
 use bytes::Bytes;
 use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 pub(crate) struct Found {
     records: u64,
     pub(crate) rotten: Vec<Corruption>,
-    /// Places that hold nothing which counts.
+    /// The number of damaged ranges that hold no live record.
     places: u64,
-    /// Segments with bytes that are no record.
+    /// The segments with bytes that do not parse as records.
     pub(crate) bad_segments: Vec<u64>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn scrub(engine: &Engine) -> Found {
     scrub_in(engine, 10_000)
 }
 
-/// A chunk with the digest that it has.
+/// Returns a chunk whose digest matches its bytes.
 pub(crate) fn whole_chunk(id: ChunkId, tag: u64, len: usize) -> Mutation {
     match chunk(id, tag, len) {
         Mutation::Chunk {
@@ -100,7 +100,8 @@ pub(crate) fn whole_chunk(id: ChunkId, tag: u64, len: usize) -> Mutation {
     }
 }
 
-/// Rows with and without a body, parts, chunks of more than a frame, facts, and what superseded and removed others.
+/// Creates an engine with rows with and without bodies, superseded rows, parts, chunks of one or two frames, and facts. Also
+/// returns the latest mutation of each.
 pub(crate) fn filled(disk: &SimulatedDisk) -> (Engine, BTreeMap<u64, Mutation>) {
     let engine = create(disk, options());
     let mut written = BTreeMap::new();
@@ -108,6 +109,7 @@ pub(crate) fn filled(disk: &SimulatedDisk) -> (Engine, BTreeMap<u64, Mutation>) 
         write(&engine, mutation.clone()).unwrap();
         written.insert(number, mutation);
     };
+
     for number in 0..12_u64 {
         let name = format!("k{number}");
         let body_len = if number % 3 == 0 { 0 } else { 700 };
@@ -125,6 +127,7 @@ pub(crate) fn filled(disk: &SimulatedDisk) -> (Engine, BTreeMap<u64, Mutation>) 
         let len = if number % 4 == 0 { 70_000 } else { 3_000 };
         put(200 + number, whole_chunk(id, 400 + number, len));
     }
+
     let partition = PartitionId(5);
     put(
         300,
@@ -161,7 +164,7 @@ pub(crate) fn filled(disk: &SimulatedDisk) -> (Engine, BTreeMap<u64, Mutation>) 
     (engine, written)
 }
 
-/// Everything that was written last is there, and reads back.
+/// Asserts that the latest state of everything in `written` can be read back.
 pub(crate) fn check_whole(engine: &Engine, written: &BTreeMap<u64, Mutation>) {
     for mutation in written.values() {
         match mutation {
@@ -182,6 +185,7 @@ pub(crate) fn check_whole(engine: &Engine, written: &BTreeMap<u64, Mutation>) {
             _ => {}
         }
     }
+
     let facts = engine.partition(PartitionId(5));
     assert_eq!((facts.floor, facts.bound), (ballot(7), Timestamp(8)));
     assert_eq!(
@@ -191,7 +195,7 @@ pub(crate) fn check_whole(engine: &Engine, written: &BTreeMap<u64, Mutation>) {
     assert_eq!(engine.generation(BUCKET), Generation(4));
 }
 
-/// What other replicas would give: the same record once more.
+/// Repairs a rotten record from the index, or else writes it again as another replica would supply it.
 pub(crate) fn mend(engine: &Engine, written: &BTreeMap<u64, Mutation>, rotten: &Corruption) {
     if let Some(mut commit) = engine.restate(rotten).unwrap() {
         while engine.step() {}
@@ -237,8 +241,8 @@ fn what_is_well_is_read_whole_in_pieces_of_any_size() {
     check_whole(&engine, &written);
 }
 
-/// The heart of it: one bit anywhere in what is written. It is found if it is in anything that counts; once mended, a
-/// second pass finds nothing, and neither a start nor an index built anew meets it.
+/// Flips one bit anywhere in the log. A scrub must find it if it is in a live record. After the repair, neither a second scrub,
+/// nor a start, nor a rebuild of the index finds any damage.
 #[test]
 fn any_one_bit_is_found_named_and_mended_for_good() {
     let mut random = Random::new(77);
@@ -250,8 +254,9 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
         if round % 2 == 0 {
             now(engine.checkpoint()).unwrap();
         }
+
         let names = segments(&disk);
-        // Facts were written last, and are few.
+        // Sometimes aim at the end of the log, where the few facts are.
         let is_near_end = round % 5 == 1;
         let at = match is_near_end {
             true => names.len() - 1,
@@ -267,6 +272,7 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
             4096 + random.below(end - 4096)
         };
         assert!(disk.flip_bit(&names[at], offset, u8::try_from(random.below(8)).unwrap()));
+
         let found = scrub(&engine);
         kinds[0] += found.rows().len() as u64;
         kinds[1] += found.chunks().len() as u64;
@@ -287,6 +293,7 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
                 }
             }
         }
+
         for rotten in &found.rotten {
             mend(&engine, &written, rotten);
         }
@@ -294,6 +301,7 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
         check_whole(&engine, &written);
         let again = scrub(&engine);
         assert!(again.is_nothing(), "round {round}: {again:?}");
+
         engine.quiet();
         drop(engine);
         let (engine, report) = open(&disk, options());
@@ -318,7 +326,7 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     let (engine, written) = filled(&disk);
     let name = [&BUCKET.0[..], &[2, 0], b"k7"].concat();
     for (file, at) in find(&disk, &name) {
-        // The first of the two states of k7; the second, which counts, lies in the same file or a later one.
+        // Damage both records of k7. The superseded one comes first, and the live one is in the same file or a later one.
         let bytes = disk.bytes(&file).unwrap();
         let from = usize::try_from(at).unwrap();
         for (offset, window) in bytes.windows(name.len()).enumerate().skip(from) {
@@ -329,7 +337,7 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     }
     let found = scrub(&engine);
     assert_eq!(found.rows(), ["k7"]);
-    // The superseded state of it is a place that holds nothing, unless both lie behind each other.
+    // The superseded record of k7 is a damaged range without live data, unless the two records are adjacent and form one range.
     assert!(found.places <= 1, "{found:?}");
     for rotten in &found.rotten {
         mend(&engine, &written, rotten);
@@ -339,9 +347,9 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     check_whole(&engine, &written);
 }
 
-/// A deleted object: its value lies in a cold segment, its tombstone is compacted away, and what keeps a rebuild from
-/// bringing the value back is one record. A scrub that met rot there and let the segment go, record and all, would make the
-/// next rebuild return a row that no other replica has; a sweep would write it on all of them.
+/// A deleted object's old value lies in a cold segment, and only one removal record keeps a rebuild from bringing it back. If
+/// that record rotted and its segment were simply deleted, the next rebuild would restore the value, and repair would copy it to
+/// all other replicas.
 #[test]
 fn a_removal_that_rots_still_removes() {
     let disk = SimulatedDisk::new(1);
@@ -356,15 +364,17 @@ fn a_removal_that_rots_still_removes() {
         key: object(key),
         ballot: ballot(at),
     };
+
     write(&engine, row(&object("deleted"), 10, 100)).unwrap();
     write(&engine, row(&object("again"), 50, 100)).unwrap();
     write(&engine, row(&object("kept"), 60, 100)).unwrap();
     fill(1..6);
-    // In a segment of their own, with chunks enough to stay.
+    // Put the removals into another segment, with enough live chunks that it is not compacted for its garbage.
     write(&engine, drop_row("deleted", 10)).unwrap();
     write(&engine, drop_row("again", 50)).unwrap();
     write(&engine, row(&object("again"), 40, 100)).unwrap();
     fill(6..11);
+
     let first = segments(&disk).remove(0);
     let name = [&BUCKET.0[..], &[7, 0], b"deleted"].concat();
     let again = [&BUCKET.0[..], &[5, 0], b"again"].concat();
@@ -375,17 +385,19 @@ fn a_removal_that_rots_still_removes() {
             .unwrap();
         assert!(disk.flip_bit(&file, at + 3, 1));
     }
+
     let found = scrub(&engine);
     assert!(found.rotten.is_empty() && !found.bad_segments.is_empty());
     now(engine.checkpoint()).unwrap();
     now(engine.leave_segments(&found.bad_segments)).unwrap();
-    // With a checkpoint after each step, compaction takes no other segment along.
+    // Checkpoint after each step, so that compaction does not go on to other segments while it waits for one.
     assert!((0..1000).any(|_| {
         assert!(now(engine.compact_once(1 << 20)).unwrap().rot.is_empty());
         now(engine.checkpoint()).unwrap();
         engine.segments_left(&found.bad_segments) == 0
     }));
     assert!(segments(&disk).contains(&first), "it shows nothing");
+
     engine.quiet();
     drop(engine);
     let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
@@ -411,7 +423,7 @@ fn a_rotten_record_that_is_superseded_before_the_pass_comes_by_is_none() {
     assert!(found.is_nothing(), "{found:?}");
 }
 
-/// Every frame's checksum was made of bytes that memory had spoilt before they were written.
+/// Simulates bytes that were corrupted in memory before they were written: the frame checksums match, but the digest does not.
 #[test]
 fn a_chunk_that_is_not_what_its_digest_says_is_rotten() {
     let disk = SimulatedDisk::new(1);
@@ -437,7 +449,7 @@ fn a_sector_that_cannot_be_read_is_rot_of_what_it_held() {
     check_whole(&engine, &written);
 }
 
-/// Compaction copies the very records that are scanned; none of that is rot, and nothing is missed.
+/// Compaction moves records while the scrub reads them. The scrub must not report those as damaged, nor miss the real damage.
 #[test]
 fn a_pass_beside_writes_and_compaction_finds_the_rot_and_nothing_else() {
     for seed in 0..40 {
@@ -446,6 +458,7 @@ fn a_pass_beside_writes_and_compaction_finds_the_rot_and_nothing_else() {
         let (engine, _) = filled(&disk);
         let (file, at) = find(&disk, &pattern(411, 3_000)).remove(0);
         assert!(disk.flip_bit(&file, at + 77, 4));
+
         let until = engine.newest_segment();
         let mut next = Some(ScrubCursor::default());
         let mut rotten = Vec::new();
@@ -460,6 +473,7 @@ fn a_pass_beside_writes_and_compaction_finds_the_rot_and_nothing_else() {
             write(&engine, row(&object(&format!("k{number}")), time, 500)).unwrap();
             drop(now(engine.compact_once(4_000)).unwrap());
         }
+
         rotten.extend(now(engine.live_in(Vec::new())).unwrap());
         let wanted = CorruptRecord::Chunk { id: chunk_id(12) };
         assert!(rotten.iter().all(|it| it.record == wanted), "{rotten:?}");

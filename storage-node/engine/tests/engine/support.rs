@@ -1,4 +1,4 @@
-//! Short words for what the tests write, and how they wait: an engine driven by its caller never makes them wait.
+//! Shared fixtures. Most tests drive the engine on their own thread, so they never have to wait for it.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -19,7 +19,7 @@ pub(crate) const BUCKET: BucketId = BucketId([7; 16]);
 pub(crate) const UPLOAD: UploadId = UploadId([9; 16]);
 pub(crate) const DISK_ID: DiskId = DiskId([1; 16]);
 
-/// Small files and frequent checkpoints, nothing on threads.
+/// Returns options for an engine with small segments and commits, and without threads.
 pub(crate) fn options() -> EngineOptions {
     EngineOptions {
         segment_bytes: 24 << 10,
@@ -44,12 +44,12 @@ pub(crate) fn open(disk: &SimulatedDisk, options: EngineOptions) -> (Engine, Rec
     Engine::open(shared(disk), options).unwrap()
 }
 
-/// The outcome of something asynchronous that a driven engine finishes by itself.
+/// Polls a future to completion without a runtime. That works because a caller-driven engine never waits for another thread.
 pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
     with_turns(future, || {})
 }
 
-/// The same, with something done whenever others get their turn.
+/// Like [`now`], but calls `turn` each time the future yields.
 pub(crate) fn with_turns<T>(future: impl Future<Output = T>, mut turn: impl FnMut()) -> T {
     const TURNS_MAX: u32 = 1_000_000;
     let mut future = std::pin::pin!(future);
@@ -83,7 +83,7 @@ pub(crate) fn part(name: &str, number: u16) -> RowKey {
     RowKey::part(BUCKET, ObjectKey::parse(name).unwrap(), UPLOAD, number)
 }
 
-/// Bytes that say where they belong.
+/// Returns `len` bytes that depend on `tag` and on their offset, so that misplaced bytes are noticed.
 pub(crate) fn pattern(tag: u64, len: usize) -> Bytes {
     let words = (0_u64..).flat_map(|n| (n ^ tag.wrapping_mul(0x9e37_79b9)).to_le_bytes());
     words.take(len).collect::<Vec<u8>>().into()
@@ -132,14 +132,14 @@ pub(crate) fn read_chunk(engine: &Engine, id: ChunkId) -> Option<Bytes> {
     now(engine.chunk(id, 0..u32::MAX)).unwrap()
 }
 
-/// Names and numbers of the segment files.
+/// Returns the names of the segment files.
 pub(crate) fn segments(disk: &SimulatedDisk) -> Vec<String> {
     let mut names = disk.list().unwrap();
     names.retain(|name| name.starts_with("segment-"));
     names
 }
 
-/// Where a pattern of bytes lies: file and offset.
+/// Returns the file and offset of the first occurrence of `needle` in each segment.
 pub(crate) fn find(disk: &SimulatedDisk, needle: &[u8]) -> Vec<(String, u64)> {
     let mut found = Vec::new();
     for name in segments(disk) {

@@ -1,11 +1,13 @@
-//! What reads cost on a simulated disk that seeks. Its driver gives commits their time.
+//! Models the time that reads spend seeking on a simulated spinning disk. The simulation that drives the engine times commits
+//! itself.
 
 use super::{Inode, SimulatedDisk};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The arm passes a gap of this size without a seek. It is small, like the simulations' records.
+/// A read that starts at most this far after the previous one needs no seek. The value is small because simulations use small
+/// records.
 const NEAR_BYTES: u64 = 2 << 10;
 /// How many prefetched ranges stay cached.
 const CACHED_RANGES: usize = 256;
@@ -40,7 +42,8 @@ impl Arm {
 }
 
 impl SimulatedDisk {
-    /// From now on, a read takes this long unless it continues the one before. The disk is rotational unless that is zero.
+    /// Makes every read take `seek_time`, unless it continues the previous read. The disk reports that it spins unless
+    /// `seek_time` is zero.
     pub fn set_seek_time(&self, seek_time: Duration) {
         let arm = &mut self.world.lock().arm;
         arm.seek_time = seek_time;

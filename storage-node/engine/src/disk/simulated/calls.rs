@@ -213,6 +213,7 @@ impl DiskFile for SimulatedFile {
                 true => Err(io_error()),
                 false => room,
             };
+
             // A failed write, whether from a full disk or not, may have written its first bytes.
             let limit = if room.is_ok() { end } else { len };
             world.change(Some(inode), |content| {
@@ -223,6 +224,7 @@ impl DiskFile for SimulatedFile {
                 }
             });
             room?;
+
             let refused = world.refused_writes.iter();
             let mut refused = refused.filter(|(begins, _)| self.name.starts_with(begins.as_str()));
             if let Some((begins, why)) = refused.next().map(|(begins, why)| (begins.clone(), *why))

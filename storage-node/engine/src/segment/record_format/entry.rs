@@ -9,7 +9,7 @@ use ringfort_ring::id::{Epoch, Incarnation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 use ringfort_types::manifest::ChunkOwner;
 
-/// What a fact is about.
+/// Identifies a *fact*: a small value of a partition or bucket that only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum FactKey {
     Floor(PartitionId),
@@ -54,7 +54,8 @@ pub enum Entry {
     DeleteChunk {
         id: ChunkId,
     },
-    /// The highest value for a key wins. Plain numbers are stored in the ballot's time field.
+    /// A small value of a partition or bucket. The highest value for a key wins. Plain numbers are stored in the ballot's time
+    /// field.
     Fact {
         key: FactKey,
         value: Ballot,
@@ -62,7 +63,7 @@ pub enum Entry {
     EndMarker,
 }
 
-/// A number as a fact's value.
+/// Wraps a plain number in a ballot, the type in which all facts are stored.
 pub(crate) fn number(value: u64) -> Ballot {
     Ballot {
         time: Timestamp(value),
@@ -70,7 +71,7 @@ pub(crate) fn number(value: u64) -> Ballot {
     }
 }
 
-/// A mutation as an entry and its payload's two pieces; `None` if a length does not fit the format.
+/// Splits a mutation into its entry and the two pieces of its payload. Returns `None` if a length does not fit the format.
 pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
     let fact = |key, value| (Entry::Fact { key, value }, Bytes::new(), Bytes::new());
     Some(match mutation {
@@ -127,7 +128,7 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
                 epoch,
                 digest,
                 owner,
-                // Only the writer knows where the source is when the link gets its turn.
+                // A placeholder that the writer fills in, because the source chunk may move while the link is queued.
                 target: Location::default(),
             };
             (entry, Bytes::new(), Bytes::new())

@@ -1,4 +1,4 @@
-//! Pins every kind of record.
+//! Compares the encoding of every kind of record with golden bytes.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -47,6 +47,7 @@ fn entries() -> Vec<(&'static str, Entry)> {
         key,
         value: number(0xaa),
     };
+
     vec![
         ("Row of an object", row(None)),
         (

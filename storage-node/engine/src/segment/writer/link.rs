@@ -1,4 +1,4 @@
-//! Decides whether a link may be made, and finds its target.
+//! Decides whether a link (a chunk that shares another chunk's bytes) may be stored, and finds the record that it will point at.
 
 use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::location::Location;
@@ -12,7 +12,7 @@ use ringfort_wire::message::LinkObstacle;
 pub(super) struct LinkAdmission {
     /// The segment that is being compacted.
     compacting: Option<u64>,
-    /// What the admitted links claim. Free space shows it only once they are applied.
+    /// The total size of the links admitted to this commit. The disk's free space reflects them only after the commit is applied.
     claimed_bytes: u64,
 }
 
@@ -43,7 +43,8 @@ impl LinkAdmission {
         else {
             return Err(missing());
         };
-        // The index has only records of earlier commits, so no crash keeps the link and cuts off its target.
+
+        // The index shows only earlier commits, which are durable. So a crash cannot keep the link and lose its target.
         let source = store.chunk(source)?.ok_or_else(missing)?;
         let has_digest = source.described.is_some_and(|(held, _)| held == *digest);
         if source.partition != *partition || !has_digest {
@@ -52,7 +53,9 @@ impl LinkAdmission {
         if let Some(obstacle) = self.obstacle(store, &source.location) {
             return Err(EngineError::NotLinked(obstacle));
         }
-        // No queue limits what links claim at once, so they stay out of the whole reserve.
+
+        // Links may not use any of the reserve. Unlike chunks, they take almost no room in the queue, so nothing else limits how
+        // much space they claim at once.
         let len = source.location.record_len();
         if store.unclaimed_bytes() < self.claimed_bytes + len.max(store.options.reserve_bytes) {
             return Err(EngineError::Full);
@@ -85,7 +88,7 @@ mod tests {
 
     const COPY: ChunkId = ChunkId([9; 16]);
 
-    /// Compaction would not find the link in the index, and delete its target.
+    /// If compaction began in between, it would not find the link in the index, and would delete the link's target.
     #[test]
     fn compaction_cannot_begin_between_the_admission_of_a_link_and_its_entry_in_the_index() {
         let engine = create(&SimulatedDisk::new(1));
@@ -105,7 +108,7 @@ mod tests {
         assert!(!could_begin);
     }
 
-    /// A scrub may rewrite a link's record in the commit in which compaction replaces the link, and behind it.
+    /// Compaction may replace a link with a whole chunk, and a scrub may rewrite the link's record later in the same commit.
     #[test]
     fn a_whole_chunk_beats_its_link_in_either_order() {
         let engine = create(&SimulatedDisk::new(1));

@@ -27,9 +27,9 @@ impl Writer {
         self.roll(needed)
     }
 
-    /// Appends what recovery found above the known-synced position, and recovery's own records, before anything else. If any of
-    /// it fails, the disk does not open. No record marks it as synced until the end, so after a crash in between it is all
-    /// appended again.
+    /// Appends the log's possibly unsynced tail and recovery's own records, before any other write. If one of them fails, the
+    /// disk does not open. The synced position advances only at the end, so after a crash in between, the next start appends them
+    /// all again.
     pub fn recover(&mut self, items: Vec<QueuedRecord>) -> Result<(), EngineError> {
         let mut commits = Vec::with_capacity(items.len());
         for mut item in items {

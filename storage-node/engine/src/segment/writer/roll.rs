@@ -31,6 +31,7 @@ impl Writer {
             .min(EngineOptions::segment_bytes_beside(stored));
         let number = previous + 1;
         let wanted = with_jitter(wanted, salt(store.disk_id, store.cluster, number)[0]).max(least);
+
         let first_sequence = self
             .lowest_recovered
             .unwrap_or(u64::MAX)
@@ -45,7 +46,8 @@ impl Writer {
         };
         let made = make(wanted).or_else(|error| {
             if error.kind() == io::ErrorKind::AlreadyExists {
-                // Left over from a roll that failed before its first record: a number in use would be in `segments`.
+                // The file is left over from a failed attempt, and holds no records: a segment in use would be listed in
+                // `segments`.
                 store.disk.remove(&segment_name(number))?;
                 return make(least);
             }
@@ -64,18 +66,20 @@ impl Writer {
                 let why = format!("cannot create a segment: {error}");
                 store.gate.close_until_restart(&why)
             }
-            // The first attempt could not remove its file; the next roll will.
+            // The first attempt could not remove its file. Keep the disk open: the next call removes it.
             io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
             _ => store.refuse("create a segment", &error),
         })?;
         let room_end = made.file.len();
         let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
+
         if let Some(old) = self.segment.clone() {
             self.close_segment(&old).inspect_err(|_| {
                 // The new file is still empty, and must not be used unless the previous segment is closed.
                 drop(self.store.disk.remove(&segment_name(number)));
             })?;
         }
+
         let made = Arc::new(made);
         let begin = made.begin();
         self.store.state.write().segments.insert(
@@ -97,6 +101,7 @@ impl Writer {
             self.store.set_applied(begin);
             drop(applying);
         }
+
         self.segment = Some(made);
         self.offset = begin.offset;
         self.room_end = room_end;
@@ -118,8 +123,8 @@ impl Writer {
     }
 }
 
-/// Shortens a large segment by up to a quarter. Replicas get the same writes, so with equal segments they would all roll at once,
-/// and no majority could commit meanwhile.
+/// Shortens a large segment by a random amount of up to a quarter. Replicas get the same writes, so with equal sizes they would
+/// all switch segments at the same moment, and no majority could commit meanwhile.
 fn with_jitter(len_bytes: u64, random: u8) -> u64 {
     const LARGE_BYTES: u64 = 16 << 20;
     match len_bytes {

@@ -7,7 +7,7 @@ use crate::types::CachePolicy;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 
-/// Payloads below this are copied into the commit's front buffer: fewer, larger writes.
+/// Payloads smaller than this are copied into the commit's own buffer, so that the write has fewer and larger parts.
 const COPY_BELOW: usize = 2 << 10;
 
 /// Either a range of the commit's own buffer, or borrowed bytes.
@@ -36,6 +36,7 @@ fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::
     let Some(first) = run.first() else {
         return Ok(());
     };
+
     // Enough for the head and state of most rows.
     let mut own: Vec<u8> = Vec::with_capacity(512 * run.len());
     let mut pieces: Vec<WriteSlice<'_>> = Vec::new();
@@ -57,6 +58,7 @@ fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::
         let padding = prepared.location.record_len() - written;
         own.resize(own.len() + usize::try_from(padding).unwrap_or(0), 0);
     }
+
     let zeros = vec![0; zeros];
     pieces.extend([
         WriteSlice::Own(own_from..own.len()),
@@ -70,6 +72,7 @@ fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::
         })
         .filter(|slice| !slice.is_empty())
         .collect();
+
     let start = first.location.position.offset;
     match first.item.caching {
         CachePolicy::Keep => segment.file.write_all_at(start, &slices),
