@@ -1,4 +1,4 @@
-//! On whose behalf the object layer acts.
+//! Actors: the client requests and background jobs on whose behalf the object layer works.
 
 use crate::{BodyTransfer, Invocation};
 use futures_util::future::BoxFuture;
@@ -13,48 +13,50 @@ use std::sync::Arc;
 /// What a client says about earlier tries of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryStatus {
-    /// It sends no invocation id, so each try counts as a new request.
+    /// The client sends no invocation id (the id that SDKs repeat in each retry), so each try counts as a new request.
     Untracked,
-    /// It has not sent this request before.
+    /// The client has not sent this request before.
     FirstTry,
     /// An earlier try may have succeeded.
     Retry,
 }
 
-/// A client's request or a background job. The caller authorizes an actor; the object layer calls back when that decision has
-/// become stale. The defaults suit a job.
+/// A client's request or a background job that uses the object layer.
+///
+/// The caller authorizes the actor first. If the bucket changes afterwards, the object layer calls [`Self::reauthorize`]. The
+/// default methods suit a background job.
 pub trait Actor: Sync {
-    /// The S3 operation that names its events, and whose errors it expects for a delete marker.
+    /// The S3 operation that the actor performs. It decides the names of events, and the error for reading a delete marker.
     fn operation(&self) -> Operation {
         Operation::GetObject
     }
 
-    /// Who its events say has made the change.
+    /// The originator that events report for this actor's changes.
     fn event_source(&self) -> EventSource {
         EventSource::default()
     }
 
-    /// Whether its changes have events at all.
+    /// Whether this actor's changes produce events.
     fn has_events(&self) -> bool {
         true
     }
 
-    /// The start of the digest by which its retries are recognised.
+    /// Starts the digest by which retries of this request are recognised. Each operation adds its own arguments.
     fn invocation(&self, _bucket: &Bucket) -> Invocation {
         Invocation::default()
     }
 
-    /// Whether it is the paired site, whose replicas are stored as they are.
+    /// Whether the actor is the paired site, which is replicating to this one. Its writes are exempt from quotas.
     fn is_peer_site(&self) -> bool {
         false
     }
 
-    /// Whether it has been tried before.
+    /// Whether the client has sent this request before.
     fn retry_status(&self) -> RetryStatus {
         RetryStatus::Untracked
     }
 
-    /// Checks that the state of a bucket lets it write.
+    /// Checks that the bucket's state allows this actor to write.
     ///
     /// # Errors
     /// `InvalidBucketState`.
@@ -93,7 +95,7 @@ pub struct System;
 
 impl Actor for System {}
 
-/// Acts like [`System`], but its events have this source.
+/// Acts like [`System`], but attributes its events to the given source.
 pub(crate) struct SystemFor(pub(crate) EventSource);
 
 impl Actor for SystemFor {

@@ -18,15 +18,16 @@ use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// Up to this size, the task that reads a body computes its MD5. Longer ones join the pool, if memory allows.
+/// Up to this size, the task that receives a body computes its MD5 itself. Longer bodies go to the shared pool of MD5 threads, if
+/// memory allows.
 const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
 
-/// How much another thread hashes in one call.
+/// How many bytes `hash_body` collects before it hands them to a blocking thread.
 const PIECE_BYTES: usize = 512 * 1024;
 
 /// Where a body comes from.
 pub trait BodySource: Send {
-    /// The next bytes; `None` at the end.
+    /// Returns the next bytes, or `None` at the end of the body.
     fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, OperationError>> + Send;
 }
 
@@ -39,13 +40,13 @@ impl BodySource for StreamSource {
     }
 }
 
-/// A body whose chunks are stored, and which is not committed yet. Dropping it deletes them.
+/// A body whose chunks are stored, but which is not committed yet. Dropping it deletes the chunks.
 pub struct WrittenBody {
     pub(crate) body: Body,
     pub(crate) digests: BodyDigests,
 }
 
-/// The checksum of a body, before it is sealed.
+/// Returns a body's checksums in their stored format, not yet encrypted.
 pub(crate) fn plain_checksums(digests: &BodyDigests) -> Vec<StoredChecksum> {
     digests
         .checksum
@@ -54,20 +55,20 @@ pub(crate) fn plain_checksums(digests: &BodyDigests) -> Vec<StoredChecksum> {
         .collect()
 }
 
-/// A body being stored. It is safe to cancel.
+/// A future that stores a body. It is safe to cancel.
 pub type BodyTransfer<'a> = BoxFuture<'a, Result<WrittenBody, OperationError>>;
 
-/// Where a new body goes.
+/// Where and how to store a new body.
 pub(crate) struct BodyOptions<'a> {
     pub(crate) owner: BodyOwner,
-    /// The labels of its object or upload, which name the storage class.
+    /// The labels of the body's object or upload. They name the storage class.
     pub(crate) labels: &'a Extensions,
     pub(crate) key: Option<BodyKey>,
 }
 
 impl ObjectHandle<'_> {
-    /// A range of a version's body. Waits for the first bytes, so that an unreadable body fails before a response has begun.
-    /// A version with SSE-C must be [unlocked](Self::unlock).
+    /// Streams a range of a version's body. Waits for the first bytes, so that an unreadable body fails before a response has
+    /// begun. A version with SSE-C must be [unlocked](Self::unlock) first.
     #[boxed]
     pub async fn read(
         &self,
@@ -93,7 +94,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// A range of a body as this head stores it, in the cluster or in a tier. `unwrapped` is the key in its envelope, if it has one.
+    /// Streams a range of the plaintext from wherever `head` says the body is: in the cluster, or in a tier (a remote store). If
+    /// the body's data key is stored wrapped, the caller unwraps it and passes it as `unwrapped`.
     pub(crate) fn plaintext(
         &self,
         head: &ObjectHead,
@@ -111,10 +113,12 @@ impl ObjectHandle<'_> {
             }
             return coordinator.holding(head.owner, head.size, bytes);
         };
+
         let bare = head.body.key().and_then(StoredKey::bare);
         let key = bare.map(|it| it.data_key().clone()).or(unwrapped);
         let (stores, size) = (self.objects.tier_stores().clone(), head.size);
         let name = BodyOwner::Upload(body.name.id);
+
         let start = async move {
             let wrapped = || ReadError::Corrupt("the body's key was not unwrapped".to_owned());
             let remote = stores.open_body(&body, size).await?;
@@ -124,11 +128,12 @@ impl ObjectHandle<'_> {
                 range,
             ))
         };
+
         let bytes = self.watched(head, Box::pin(stream::once(start).try_flatten()));
         self.coordinator().holding(name, size, bytes)
     }
 
-    /// The chunks and parts of a body, wherever it is.
+    /// Returns the list of a body's chunks and parts, whether the body is in the cluster or in a tier.
     pub(crate) async fn body_list(&self, head: &ObjectHead) -> Result<BodyList, ReadError> {
         let list = match self.remote_body(head).await {
             Ok(Some(remote)) => Ok(BodyList::clone(&remote.list)),
@@ -149,6 +154,7 @@ impl ObjectHandle<'_> {
             BodyOwner::Operation(_) => self.coordinator().inline_max_of(self.bucket.reference),
             BodyOwner::Upload(_) => 0,
         };
+
         let mut writer = self
             .coordinator()
             .body_writer(
@@ -158,6 +164,7 @@ impl ObjectHandle<'_> {
             )
             .in_class(labels::storage_class(body_options.labels));
         writer.expect(decoder.length());
+
         transfer(source, &mut decoder, &mut writer).await?;
         let digests = decoder.finish()?;
         Ok(WrittenBody {
@@ -173,7 +180,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Decodes and seals each piece as it arrives, while it is in the processor's cache. Only the MD5 lags behind.
+/// Moves a body from `source` to `writer`. Each piece is decoded and encrypted as it arrives, while it is still in the CPU cache.
+/// Only the MD5 may be computed later, on another thread.
 async fn transfer(
     source: &mut impl BodySource,
     decoder: &mut PayloadReader,
@@ -199,7 +207,7 @@ async fn transfer(
     Ok(())
 }
 
-/// Hashes the next `left` bytes. `rest` is what has been read beyond them.
+/// Hashes the next `left` bytes of `body`. `rest` carries bytes that were read but not yet hashed from one call to the next.
 pub(crate) async fn hash_body(
     body: &mut BodyStream,
     rest: &mut Bytes,

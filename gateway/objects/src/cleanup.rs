@@ -1,5 +1,5 @@
-//! Frees what a chosen change has made garbage. All of it runs in the background, and garbage collection frees what it misses
-//! (docs/internals/design/bodies.md).
+//! Frees the chunks and rows that a committed change has made obsolete. This runs in the background, and garbage collection frees
+//! whatever it misses (docs/internals/design/bodies.md).
 
 use crate::multipart::part::PartMutation;
 use crate::{ObjectHandle, PendingChunks, System};
@@ -15,10 +15,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many part registers are cleared at once; few, so that other clients go first.
+/// How many part registers are cleared at once. The number is low so that the clean-up does not slow clients down.
 const CLEARED_AT_ONCE: usize = 4;
 
-/// Readers of the object that used these chunks may still be running.
+/// How long to wait before deleting the unused chunks of an upload, because a read of them may still be running.
 const GRACE: Duration = Duration::from_secs(60);
 
 impl ObjectHandle<'_> {
@@ -58,8 +58,9 @@ impl ObjectHandle<'_> {
         });
     }
 
-    /// Deletes the chunks of an ended upload, except those that its object uses, and clears the registers of its parts. Reads the
-    /// parts again, because one may have been replaced while the end was in flight.
+    /// Deletes the chunks of a completed or aborted upload, except those in `used`, and clears the registers of its parts.
+    ///
+    /// The parts are listed afresh, because a client may have replaced one while the upload was being ended.
     pub(crate) fn free_parts(&self, upload: UploadId, used: HashSet<ChunkId>) {
         let (objects, bucket, key) = (self.objects.clone(), self.bucket.clone(), self.key.clone());
         spawn_boxed(async move {
@@ -102,7 +103,7 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Every chunk of these parts, and of those that they replaced, that the object does not use.
+/// Returns the chunks of these parts that are not in `used`, including those of earlier uploads of the same part numbers.
 fn unused_chunks(parts: Vec<ListedPart>, used: &HashSet<ChunkId>) -> Vec<ChunkRef> {
     parts
         .into_iter()
@@ -135,7 +136,7 @@ mod tests {
             },
             replaced,
         };
-        // The object was made of part 1 as it was before it was replaced a last time.
+        // Part 1 was uploaded three times, and the object was assembled from the second upload.
         let parts = vec![
             listed(1, vec![chunk(3)], vec![chunk(1), chunk(2)]),
             listed(2, vec![chunk(4)], vec![]),

@@ -1,8 +1,10 @@
 //! The only place where objects, uploads and parts change.
 //!
-//! Promises: a change is one proposal, and its condition, locks and quota are checked in the round that writes it. Its events
-//! are part of the same value. New chunks are deleted only if no value names them or ever will. Old ones are deleted only after
-//! their replacement is chosen.
+//! Each change is one proposal, that is, one consensus write to a register. Its condition, locks and quota are checked in the
+//! same round that writes it, and its events are stored in the same value.
+//!
+//! New chunks are deleted only if no value refers to them or ever will. Old chunks are deleted only after a majority has accepted
+//! their replacement.
 
 use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
@@ -21,7 +23,7 @@ use ringfort_types::id::{InvocationDigest, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
-/// What a mutation sees in one round of its proposal.
+/// The inputs of a mutation in one round of its proposal: the register's current value, and what the write is checked against.
 pub(crate) struct Round<'a, S> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) row: &'a RowKey,
@@ -36,21 +38,23 @@ pub(crate) trait Mutation: Send + Sync {
     /// The register's value.
     type State: RegisterState + EventHolder;
 
-    /// The register.
+    /// The row key of the register to change.
     fn row(&self, object: ObjectHandle<'_>) -> RowKey {
         object.row()
     }
 
-    /// Whether it may add to the bucket's usage.
+    /// Whether the mutation may increase the bucket's usage, and so must be checked against quotas.
     fn needs_quota(&self) -> bool;
 
-    /// The write; `None`: there is nothing to do. Called in every round, so it may change nothing but the reservation.
+    /// Computes the write from the register's current value. Returns `None` if there is nothing to do.
+    ///
+    /// A proposal may take several rounds and calls this in each, so its only side effect may be to reserve quota.
     fn apply<R>(
         &self,
         round: &Round<'_, Self::State>,
     ) -> Result<Option<Change<Self::State, R>>, S3Error>;
 
-    /// Adapts it to a bucket that has changed. `BucketChanged` if the caller has to start over.
+    /// Adapts the mutation to its bucket's new settings. Fails with `BucketChanged` if the caller has to start over.
     fn rebase(
         &mut self,
         _object: ObjectHandle<'_>,
@@ -58,11 +62,11 @@ pub(crate) trait Mutation: Send + Sync {
         async { Ok(()) }
     }
 
-    /// Frees what the outcome has made garbage, without waiting.
+    /// Starts freeing, in the background, whatever the commit has made obsolete.
     fn clean_up(&self, _object: ObjectHandle<'_>, _outcome: &CommitOutcome<Self::State>) {}
 }
 
-/// How a commit ended. `Refused` holds the value that needed no change.
+/// How a commit ended. `Refused` means that there was nothing to change, and holds the current value.
 pub type CommitOutcome<S> = Proposed<S, Option<S>>;
 
 /// Why a round wrote nothing.
@@ -75,13 +79,13 @@ enum NoWriteReason<S> {
 
 /// A successful commit.
 pub(crate) struct CommitResult<S> {
-    /// What it did.
+    /// What the commit did.
     pub(crate) outcome: CommitOutcome<S>,
-    /// The bucket that it was checked against, if that is newer than the handle's.
+    /// The reloaded bucket, if the bucket changed during the commit. The write was checked against this one.
     pub(crate) reloaded: Option<Arc<Bucket>>,
 }
 
-/// Chunks that were stored for a mutation, and that nothing names yet.
+/// Chunks that were stored for a mutation, and that no committed value refers to yet.
 #[derive(Default)]
 pub(crate) struct PendingChunks {
     pub(crate) body: Option<Body>,
@@ -89,7 +93,8 @@ pub(crate) struct PendingChunks {
 }
 
 impl PendingChunks {
-    /// Whether earlier requests have stored the body in pieces, which can serve the sender's next try.
+    /// Whether the body was stored piece by piece by earlier requests. If the commit fails, the sender's retry can reuse the
+    /// pieces.
     pub(crate) const fn is_resumable(&self) -> bool {
         self.body.is_none() && self.list.is_some()
     }
@@ -99,7 +104,7 @@ impl ObjectHandle<'_> {
     /// Applies a mutation if the condition holds. If the bucket has changed, authorizes the actor again and goes on.
     ///
     /// # Errors
-    /// After `OutcomeUnknown` it may have been applied, once. After any other error it was not.
+    /// After `OutcomeUnknown` the mutation may have been applied, at most once. After any other error it was not applied.
     pub(crate) async fn commit<M: Mutation>(
         &self,
         operation: &OperationContext,
@@ -107,13 +112,13 @@ impl ObjectHandle<'_> {
         mutation: &mut M,
         mut chunks: PendingChunks,
     ) -> Result<CommitResult<M::State>, OperationError> {
-        // From here on an Accept that names the chunks may be sent, so dropping this future must not delete them.
+        // From here on, replicas may accept a value that refers to the chunks. So dropping this future must not delete them.
         chunks.body.iter_mut().for_each(Body::keep);
         chunks.list.iter_mut().for_each(PlacedBody::keep);
         let result = self.propose(operation, condition, mutation).await;
         let may_be_named = match result.as_ref().map(|result| &result.outcome) {
             Ok(Proposed::Written { .. }) => true,
-            // An SDK's earlier try has stored the same body in chunks of its own.
+            // If the record belongs to an earlier try by the SDK, the object uses that try's chunks and not ours.
             Ok(Proposed::AlreadyDone { record, .. }) => record.id == operation.id.id,
             Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => true,
             Ok(Proposed::Refused(_)) | Err(_) => false,
@@ -139,8 +144,8 @@ impl ObjectHandle<'_> {
         Ok(committed.await?.outcome)
     }
 
-    /// Commits an edit of existing versions. The coordinator drives it, because it reads the rows of older versions between
-    /// rounds. `edit` checks the condition against the version that it changes.
+    /// Commits an edit of existing versions. The coordinator drives the edit, because the rows of older versions must be read
+    /// between rounds. `edit` itself must check the condition against the version that it changes.
     pub async fn commit_edit<R: Send>(
         &self,
         mut operation: OperationContext,
@@ -150,6 +155,7 @@ impl ObjectHandle<'_> {
         self.check_writable()?;
         operation.snapshots = self.bucket.snapshots.generations().collect();
         let row = self.row();
+
         for _ in 0..ATTEMPTS_MAX {
             let recorder = self.recorder();
             let recorded = |version_edit: &mut VersionEdit<'_>| {
@@ -161,6 +167,7 @@ impl ObjectHandle<'_> {
                     .map(|()| result)
                     .inspect_err(|_| version_edit.cancel()))
             };
+
             let follower = SnapshotFollower::new(self.objects.catalog(), self.bucket);
             let edited = self.coordinator().edit_versions(
                 (self.bucket.reference, Some(&follower)),
@@ -179,6 +186,7 @@ impl ObjectHandle<'_> {
                     continue;
                 }
             };
+
             if let Some(recorder) = recorder {
                 recorder.publish(None);
             }
@@ -199,6 +207,7 @@ impl ObjectHandle<'_> {
             let object = self.in_bucket(reloaded.as_deref());
             let (bucket, now_ms) = (object.bucket, self.now_ms());
             object.check_writable()?;
+
             let reservation = &if mutation.needs_quota() && !self.actor.is_peer_site() {
                 quotas.reservation(bucket).await
             } else {
@@ -229,6 +238,7 @@ impl ObjectHandle<'_> {
                     Some(Ok(())) | None => write,
                 }
             };
+
             let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
             let proposed = self
                 .coordinator()
@@ -236,6 +246,7 @@ impl ObjectHandle<'_> {
                 .await;
             let followed = follower.into_latest();
             reservation.keep_if(&proposed);
+
             let outcome = match proposed {
                 Ok(Proposed::Written {
                     ballot,
@@ -254,7 +265,7 @@ impl ObjectHandle<'_> {
                     events::make_room(recorder.as_deref()).await?;
                     continue;
                 }
-                // Room may have been made through another gateway.
+                // Another gateway may have freed space. Recount the usage once before refusing.
                 Ok(Proposed::Refused(NoWriteReason::Failed(error)))
                     if error.code == ErrorCode::QuotaExceeded && !has_recounted =>
                 {
@@ -271,6 +282,7 @@ impl ObjectHandle<'_> {
                 }
                 Err(error) => return Err(write_failure(error, condition)),
             };
+
             let object = object.in_bucket(followed.as_deref());
             if let (
                 Some(recorder),
@@ -301,9 +313,10 @@ impl ObjectHandle<'_> {
         Ok(self.actor.check_writable(self.bucket)?)
     }
 
-    /// Refuses a write that exceeds a quota before its body is read. Passing here decides nothing: the commit does.
+    /// Refuses a write that exceeds a quota before its body is read. A write that passes is checked again by the commit.
     ///
-    /// `most` is the most that it can add. `exact` also counts what it replaces, and is awaited only near the limit.
+    /// `most` is an upper bound on the usage that the write adds. `exact` also subtracts the object that the write replaces. That
+    /// may cost a read, so `exact` is awaited only if `most` does not fit.
     pub(crate) async fn precheck_quota(
         &self,
         most: UsageDelta,
@@ -319,7 +332,7 @@ impl ObjectHandle<'_> {
         if quotas.reservation(self.bucket).await.fits(exact) {
             return Ok(());
         }
-        // The quota may have been raised, or room made through another gateway.
+        // The quota may have been raised, or another gateway may have freed space. Check both before refusing.
         if self.objects.catalog.has_changed(self.bucket).await? {
             return Err(OperationError::BucketChanged);
         }

@@ -1,5 +1,5 @@
-//! Deletes the current object of a key, or removes versions for good. One proposal checks conditions and locks and removes, so a
-//! refusal changes nothing.
+//! Deletes the current object of a key, or removes versions permanently. A single proposal both checks conditions and locks and
+//! makes the change, so a refused deletion changes nothing.
 
 use crate::mutation::check_condition;
 use crate::quota::UsageDelta;
@@ -24,18 +24,18 @@ const WAS_MARKER: &[u8] = &[1];
 pub struct VersionRemoval {
     /// The version.
     pub version: VersionId,
-    /// What must hold for it.
+    /// The condition that the version must meet.
     pub condition: WriteCondition,
 }
 
-/// What a deletion has done.
+/// The result of a deletion.
 #[derive(Debug, Default)]
 pub struct DeleteResult {
     /// The version that was removed, or the delete marker that was made.
     pub version: Option<VersionId>,
-    /// Whether that is a delete marker.
+    /// Whether `version` is a delete marker.
     pub is_marker: bool,
-    /// The object of a removed version.
+    /// The metadata of the removed version, if it was an object and its space was freed.
     pub head: Option<Box<ObjectHead>>,
 }
 
@@ -49,7 +49,7 @@ impl DeleteResult {
     }
 }
 
-/// A removal, with the stored id of its version if that was imported.
+/// A removal whose version id has been looked up. If the id comes from another store, `imported` is the id used here.
 struct ResolvedRemoval<'a> {
     removal: &'a VersionRemoval,
     imported: Option<Ballot>,
@@ -81,19 +81,22 @@ impl ObjectHandle<'_> {
         let Some(version) = version else {
             return self.delete_current(condition, invocation).await;
         };
+
         if self.bucket.versioning != Versioning::Unversioned {
             let rights = (bypasses_governance, IfHeld::Refuse);
             return self
                 .remove_one(version, condition, rights, invocation)
                 .await;
         }
+
         if never_existed(version, condition, self.key)? {
-            // No node has confirmed that the bucket is still unversioned.
+            // This path contacts no storage node, so nothing has confirmed that the cached bucket is still unversioned.
             if self.objects.catalog.has_changed(self.bucket).await? {
                 return Err(OperationError::BucketChanged);
             }
         } else {
-            // If the bucket has become versioned, this must start over, and not go on to add a delete marker.
+            // If versioning has been enabled meanwhile, the request must start over and not add a delete marker. `SystemFor`
+            // ensures that, because it never continues in a bucket that has changed.
             let actor = SystemFor(self.actor.event_source());
             let object = self.objects.object(&actor, self.bucket, self.key);
             object.delete_current(condition, invocation).await?;
@@ -144,6 +147,7 @@ impl ObjectHandle<'_> {
                 PendingChunks::default(),
             )
             .await?;
+
         let ballot = match committed.outcome {
             Proposed::Written { ballot, .. } => ballot,
             Proposed::AlreadyDone { record, .. } => record.ballot,
@@ -174,6 +178,7 @@ impl ObjectHandle<'_> {
             .zip(aliases)
             .map(|(removal, imported)| ResolvedRemoval { removal, imported })
             .collect();
+
         let operation = OperationContext {
             bypasses_governance,
             ..self.coordinator().operation(invocation)
@@ -181,11 +186,13 @@ impl ObjectHandle<'_> {
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
             if if_held == IfHeld::Hide {
-                // So a key names about one hidden version for each snapshot, however rare lifecycle passes are.
+                // Also free hidden versions that no snapshot needs any more. That keeps a key at about one hidden version per
+                // snapshot, however rarely lifecycle passes run.
                 self.free_some(edit)?;
             }
             remove_all(edit, self, &resolved[..count], if_held)
         });
+
         let results = match edited.await? {
             Edited::Done(results) => results,
             Edited::Repeated(answer) => {
@@ -195,6 +202,7 @@ impl ObjectHandle<'_> {
                     .collect()
             }
         };
+
         for head in results.iter().flatten().filter_map(|it| it.head.as_ref()) {
             self.objects
                 .quotas()
@@ -208,7 +216,7 @@ impl ObjectHandle<'_> {
 /// leaves the object alone.
 ///
 /// # Errors
-/// As [`VersionId::unknown`], if a condition applies to it or no version ever had its id.
+/// The error of [`VersionId::unknown`], if such a removal has a condition or the id is not in Ringfort's format.
 fn never_existed(
     version: &VersionId,
     condition: &WriteCondition,
@@ -228,7 +236,8 @@ fn remove_all(
     if_held: IfHeld,
 ) -> Result<Vec<RemovalResult>, Missing> {
     edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
-    // Going down from the second newest keeps the key's predecessor exact. The newest goes last, so only one version is promoted.
+    // Remove from the second newest version downwards, so that the key's record of its previous version stays exact. Remove the
+    // newest version last, so that only one older version has to take its place.
     let mut ordered: Vec<_> = removals.iter().enumerate().collect();
     ordered.sort_by_cached_key(|(_, removal)| {
         Reverse(removal.stored_id(edit).filter(|id| !edit.is_newest(*id)))
@@ -259,6 +268,7 @@ fn remove(
     if let Err(error) = check_condition(condition, Some(&found), object.key) {
         return Ok(Err(error));
     }
+
     let current = edit.is_newest(id).then(|| found.stamp().current());
     let stamp = current.unwrap_or(found.stamp());
     let mut removed = DeleteResult {
@@ -269,12 +279,14 @@ fn remove(
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());
     }
+
     let mut outcome = Ok(());
     if let Err(held) = edit.remove_or(id, if_held)? {
-        // The edit may have met a snapshot that its handle does not know.
+        // The snapshot that holds the version may be newer than the handle's bucket, so prefer the catalog's copy.
         let latest = (object.objects.catalog).remembered_bucket(&object.bucket.name);
         let bucket = latest.as_deref().unwrap_or(object.bucket);
-        // A site's snapshots refuse nothing, or a switch would change what clients may delete.
+        // If only snapshots taken for site replication hold the version, hide it instead of refusing. Otherwise switching sites
+        // would change what clients may delete.
         let (of_site, all) = (
             &bucket.snapshots.notes.of_site,
             bucket.snapshots.generations(),
@@ -285,6 +297,7 @@ fn remove(
         };
         outcome = result.map_err(|held| bucket.refuse_held(held));
     }
+
     // A hidden version frees no space.
     removed.head.take_if(|_| edit.state().hides(id));
     Ok(outcome.map(|()| removed))

@@ -1,7 +1,7 @@
 //! Server-side encryption: which key wraps the data key of a body, and what its metadata may reveal.
 //!
-//! The coordinator seals bodies, and the KMS wraps keys. With SSE-C and SSE-KMS no stored digest confirms a guess of the content:
-//! ETags are keyed hashes, and checksums are sealed.
+//! The coordinator encrypts bodies, and the KMS wraps their keys. With SSE-C and SSE-KMS, stored digests must not let anyone
+//! confirm a guess of the content. So ETags are keyed hashes, and checksums are encrypted.
 
 use crate::{ObjectHandle, ObjectVersion, WriteReceipt};
 use futures_util::FutureExt as _;
@@ -28,7 +28,7 @@ const CHECKSUM_CONTEXT: &[u8] = b"checksum";
 #[cfg(test)]
 ringfort_pins::pin!("kms-label", extensions: [KMS_LABEL]);
 
-/// The unwrapped key of a body. The default is that of a body which is not sealed.
+/// The unwrapped data key of a body. The default value has no key, and suits an unencrypted body.
 #[derive(Clone, Default)]
 pub(crate) struct BodyCipher {
     pub(crate) key: Option<BodyKey>,
@@ -41,7 +41,7 @@ impl BodyCipher {
         self.key.as_ref().map(BodyKey::data_key)
     }
 
-    /// The bytes of the ETag of an object or a part.
+    /// Returns the digest for the ETag of an object or a part: the MD5 itself, or a keyed hash of it with SSE-C and SSE-KMS.
     pub(crate) fn etag_digest(&self, mut md5: [u8; 16]) -> [u8; 16] {
         if let Some(key) = self.digest_key() {
             let mut hasher = blake3::Hasher::new_derive_key(ETAG_CONTEXT);
@@ -51,7 +51,7 @@ impl BodyCipher {
         md5
     }
 
-    /// Turns checksums into their stored form. Their algorithms stay readable for listings.
+    /// Encrypts checksum values for storage if the body uses SSE-C or SSE-KMS. Their algorithms stay readable for listings.
     pub(crate) fn seal_checksums(
         &self,
         checksums: &mut [StoredChecksum],
@@ -63,7 +63,7 @@ impl BodyCipher {
         }
     }
 
-    /// Opens those that are sealed, which their length shows. Without the key they are left out.
+    /// Decrypts the encrypted checksums, which are recognised by their greater length. Without a data key, removes them instead.
     pub(crate) fn open_checksums(
         &self,
         checksums: &mut Vec<StoredChecksum>,
@@ -84,7 +84,7 @@ impl BodyCipher {
         Ok(())
     }
 
-    /// Records what responses say about a new object or upload, beyond its envelope.
+    /// Stores the SSE-KMS details that responses repeat: how the client named the key, and whether it asked for a bucket key.
     pub(crate) fn set_label(&self, extensions: &mut Extensions) {
         extensions.set(KMS_LABEL, self.label.as_ref());
     }
@@ -95,19 +95,19 @@ impl BodyCipher {
     }
 }
 
-/// What a caller wants to read or write. The KMS is asked only if that needs it.
+/// How much of an object a caller needs. The KMS is called only if that part is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyUse {
     /// Metadata without checksums.
     Metadata,
     /// Metadata with checksums.
     Checksums,
-    /// The body too.
+    /// Metadata, checksums and the body.
     Body,
 }
 
 impl ObjectHandle<'_> {
-    /// Checks the customer's key against a version, and opens its data key and its checksums as far as `usage` needs them.
+    /// Checks the customer's SSE-C key against a version. Unwraps the data key and decrypts the checksums if `usage` needs them.
     pub async fn unlock(
         &self,
         version: &mut ObjectVersion,
@@ -136,7 +136,8 @@ impl ObjectHandle<'_> {
         self.new_cipher(&request, None).await.map(drop)
     }
 
-    /// The cipher of a new body or upload. It has a fresh data key, unless the body is sealed under `data_key` already.
+    /// Creates the cipher for a new body or upload. Pass `data_key` if the body is already encrypted with it; otherwise a fresh
+    /// data key is generated.
     pub(crate) async fn new_cipher(
         &self,
         request: &EncryptionRequest,
@@ -169,6 +170,7 @@ impl ObjectHandle<'_> {
                 });
             }
         };
+
         let data_key = data_key.unwrap_or_else(|| self.coordinator().new_data_key());
         let wrapping = self
             .objects
@@ -178,12 +180,13 @@ impl ObjectHandle<'_> {
             .boxed();
         let envelope = match wrapping.await {
             Ok(envelope) => envelope,
-            // The bucket's default may no longer name that key.
+            // The key that failed may come from a stale copy of the bucket's default encryption.
             Err(_) if self.objects.catalog.has_changed(self.bucket).await? => {
                 return Err(OperationError::BucketChanged);
             }
             Err(error) => return Err(kms_failure(error)),
         };
+
         Ok(BodyCipher {
             key: Some(BodyKey::wrapped(data_key, envelope.encode())),
             hides_digests: encryption != Encryption::S3,
@@ -191,7 +194,7 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// The cipher of a stored body or upload. SSE-C needs its key for every use.
+    /// Returns the cipher of a stored body or upload. With SSE-C, the customer's key is required whatever `usage` is.
     pub(crate) async fn open_cipher(
         &self,
         stored: Option<&StoredKey>,
@@ -207,6 +210,7 @@ impl ObjectHandle<'_> {
                 ..BodyCipher::default()
             });
         };
+
         let envelope = Envelope::decode(encoded).map_err(kms_failure)?;
         let (needs_key, hides_digests) = match envelope.scheme() {
             Scheme::S3 => (usage == KeyUse::Body, false),
@@ -216,6 +220,7 @@ impl ObjectHandle<'_> {
         if !needs_key && customer.is_none() {
             return Ok(BodyCipher::default());
         }
+
         let customer = customer.map(|key| SecretKey::new(*key.as_bytes()));
         let opening = self
             .objects
@@ -253,6 +258,7 @@ impl ObjectHandle<'_> {
                 );
             }
         }
+
         if usage == KeyUse::Body {
             if customer.is_some() {
                 self.check_customer_keys_allowed()?;
@@ -263,7 +269,8 @@ impl ObjectHandle<'_> {
         self.open_cipher(stored.as_ref(), customer, usage).await
     }
 
-    /// Opens the checksums in the result of an earlier try. That try has succeeded, so a missing key only leaves them out.
+    /// Decrypts the checksums in the stored result of an earlier try. That try succeeded, so if the key is unavailable, the
+    /// checksums are omitted and the retry still succeeds.
     pub(crate) async fn open_receipt(
         &self,
         receipt: &mut WriteReceipt,
@@ -293,13 +300,13 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// How an object is encrypted, if with SSE-S3 or SSE-KMS.
+/// Returns an object's SSE-S3 or SSE-KMS settings, or `None` if it uses neither.
 #[must_use]
 pub fn object_encryption(head: &ObjectHead) -> Option<ManagedEncryption> {
     describe(head.body.key()?, &head.extensions)
 }
 
-/// How an upload is encrypted, if with SSE-S3 or SSE-KMS.
+/// Returns an upload's SSE-S3 or SSE-KMS settings, or `None` if it uses neither.
 #[must_use]
 pub fn upload_encryption(upload: &OpenUpload) -> Option<ManagedEncryption> {
     describe(&upload.key()?, &upload.extensions)
@@ -320,7 +327,7 @@ fn describe(key: &StoredKey, extensions: &Extensions) -> Option<ManagedEncryptio
         return Some(ManagedEncryption::default());
     };
     let (spelled, bucket_key) = extensions.get(KMS_LABEL).ok().flatten().unwrap_or_default();
-    // A rewrite may have changed the key since.
+    // Use the client's spelling only if it still names the same key. A rewrite may have re-encrypted the object with another.
     let spelled = spelled.filter(|id| KeyName::from_key_id(id).is_ok_and(|name| name == key));
     Some(ManagedEncryption {
         algorithm: SseAlgorithm::Kms,

@@ -1,4 +1,5 @@
-//! Takes a version out of a bucket although a snapshot holds it, and frees it once none does (docs/internals/design/snapshots.md).
+//! Deletes versions that a snapshot still holds. Such a version is hidden from the bucket at once, and freed when no snapshot
+//! holds it any more (docs/internals/design/snapshots.md).
 
 use crate::{DeleteResult, ObjectHandle};
 use ringfort_catalog::failure::OperationError;
@@ -9,7 +10,8 @@ use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Removes a version, or hides it if only a snapshot forbids that. For replicated deletions and discards.
+    /// Removes a version. If a snapshot is the only obstacle, hides the version instead. Replicated deletions and discards use
+    /// this.
     #[boxed]
     pub async fn erase(
         &self,

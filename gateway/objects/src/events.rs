@@ -9,9 +9,9 @@ use ringfort_coordinator::{
 use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
-/// A register's value, which may have an outbox.
+/// A register value that may have an outbox: a list of events that are stored with the value until they are published.
 pub(crate) trait EventHolder: Sized {
-    /// Adds the events of a write to the new value. `rows` are written before it.
+    /// Adds the events of a write to this new value. `rows` are the version rows that the same proposal writes first.
     ///
     /// # Errors
     /// If the outbox is full.
@@ -24,10 +24,10 @@ pub(crate) trait EventHolder: Sized {
         Ok(())
     }
 
-    /// Publishes the events of a value that is chosen.
+    /// Publishes the events in this value. Call it only once the value is committed.
     fn publish(&self, _recorder: &Recorder<'_>) {}
 
-    /// Its newest object.
+    /// The newest object in this value, if any.
     fn object(&self) -> Option<&ObjectHead> {
         None
     }
@@ -76,7 +76,7 @@ pub(crate) fn record<S: EventHolder, R>(
 }
 
 impl<'a> ObjectHandle<'a> {
-    /// `None` if the bucket has no feed, or the actor no events.
+    /// Returns the recorder for this key's events, or `None` if the bucket has no change feed or the actor produces no events.
     pub(crate) fn recorder(&self) -> Option<Box<Recorder<'a>>> {
         if !self.actor.has_events() {
             return None;
@@ -85,7 +85,8 @@ impl<'a> ObjectHandle<'a> {
         self.objects.feeds().recorder(self.bucket, self.key, actor)
     }
 
-    /// Swaps the storage half of a version. Only a transition or a step of a restore has an event.
+    /// Commits a change to how a version's body is stored. It produces an event only if clients can see it: a change of storage
+    /// class, or progress of a RestoreObject.
     pub(crate) async fn commit_swap(
         &self,
         bucket: &Bucket,
@@ -95,7 +96,7 @@ impl<'a> ObjectHandle<'a> {
         let is_visible =
             swap.class_change.is_some() || swap.new.tier_restore() != swap.old.tier_restore();
         let recorder = object.recorder().filter(|_| is_visible);
-        // With a full outbox, the next pass of the lifecycle rules tries again.
+        // If the key's event outbox is full, the swap is refused. The next lifecycle pass tries again.
         let record = |edit: &mut VersionEdit<'_>| {
             recorder
                 .as_ref()
@@ -112,7 +113,7 @@ impl<'a> ObjectHandle<'a> {
     }
 }
 
-/// Publishes a full outbox, so that the write can be tried again.
+/// Publishes the events in a key's full outbox, so that the write can be tried again.
 pub(crate) async fn make_room(recorder: Option<&Recorder<'_>>) -> Result<(), OperationError> {
     match recorder {
         Some(recorder) => Ok(Box::pin(recorder.make_room()).await?),

@@ -14,23 +14,23 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead, PartSummary};
 use ringfort_wire::task::boxed;
 
-/// A version that is an object. [`ObjectHandle::read`] reads its body.
+/// A version that is an object, not a delete marker. [`ObjectHandle::read`] reads its body.
 pub struct ObjectVersion {
-    /// Its metadata.
+    /// The object's metadata.
     pub head: Box<ObjectHead>,
-    /// Its id, as clients name it.
+    /// The version id that clients see.
     pub version: VersionId,
-    /// The register that holds it.
+    /// The register that holds this version.
     pub row: RowKey,
-    /// Its inline body, if requested.
+    /// The body, if it is small enough to be stored with the metadata and the caller asked for it.
     pub inline: Bytes,
-    /// Its key, once it is unlocked.
+    /// The body's data key, once [`ObjectHandle::unlock`] has unwrapped it.
     pub(crate) cipher: BodyCipher,
 }
 
 impl ObjectHandle<'_> {
-    /// The newest version, or the named one, by a linearizable read. Set `wants_body` to read its body afterwards. A snapshot has only
-    /// the version that it shows.
+    /// Finds the named version, or else the newest, by a linearizable read. Set `wants_body` if the body will be read afterwards.
+    /// In a snapshot, only the version that was current at the time can be found.
     ///
     /// # Errors
     /// `NoSuchKey`, `NoSuchVersion`, or S3's error for a delete marker.
@@ -63,7 +63,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// The object at a position, even if it is hidden. `None` if it is gone or a delete marker.
+    /// Finds the object with this position (its internal version id), even if it was deleted and only a snapshot keeps it.
+    /// Returns `None` if the version is gone or is a delete marker.
     #[boxed]
     pub async fn find_at(
         &self,
@@ -93,7 +94,8 @@ impl ObjectHandle<'_> {
         Ok(parts)
     }
 
-    /// `None`: the key has changed between two reads.
+    /// Makes one attempt to find the version that a snapshot shows. Returns `None` if the key changed between two reads, in which
+    /// case the caller tries again.
     #[boxed]
     async fn try_find_in(
         &self,
@@ -111,7 +113,8 @@ impl ObjectHandle<'_> {
         Ok(is_there.then(|| found.ok_or_else(absent)).transpose()?)
     }
 
-    /// Whether a version is still where the key's `state` has it, and its object.
+    /// Reads version `id` from the row in which the key's `state` places it. Returns whether the version was still there, and its
+    /// object unless it is a delete marker.
     async fn read_at(
         &self,
         mut state: KeyState,
@@ -126,10 +129,12 @@ impl ObjectHandle<'_> {
             state = state.resolve_kept_row(id, read.state).unwrap_or_default();
             inline = read.body;
         } else if wants_body && state.inline_len() > 0 {
-            // Only now, so that a snapshot stays readable if the body of a later version is lost.
+            // Fetch the inline body only now that this is known to be the wanted version. That keeps a snapshot readable if the
+            // body of a later version is lost.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
             (state, inline) = (read.state.unwrap_or_default(), read.body);
         }
+
         let is_there = holds(&state, id);
         let version = VersionId::of_state(&state).filter(|_| is_there);
         let found = state
@@ -145,7 +150,8 @@ impl ObjectHandle<'_> {
         Ok((is_there, found))
     }
 
-    ///  `None`: another null version has replaced the one being looked up.
+    /// Makes one attempt to find a version. Returns `None` if the null version was replaced during the lookup, in which case the
+    /// caller tries again.
     async fn try_find(
         &self,
         named: Option<&VersionId>,
@@ -153,7 +159,8 @@ impl ObjectHandle<'_> {
     ) -> Result<Option<ObjectVersion>, OperationError> {
         let (coordinator, bucket, key) = (self.coordinator(), self.bucket, self.key);
         let mut row = self.row();
-        // An older version must stay readable if the body of the newest one is lost.
+        // If a version is named, fetch the inline body only once that version turns out to be the newest. An older version must
+        // stay readable if the body of the newest one is lost.
         let mut read = coordinator
             .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
             .await?;
@@ -165,13 +172,14 @@ impl ObjectHandle<'_> {
             read = coordinator.read(bucket.reference, &row, true).await?;
         }
         let (mut state, mut body) = (read.state.unwrap_or_default(), read.body);
+
         let versions = state.versions();
         if let Some(named) = named {
             let imported = self.resolve_alias_in(&state, named).await?;
             let id = imported.or_else(|| named.find(&versions));
             let is_newest = id.is_some() && id == versions.newest.map(|newest| newest.id);
             match id {
-                // The same answer as for any missing key.
+                // Asking for the null version of a key without versions gives the same error as any missing key.
                 None if *named == VersionId::Null && versions.is_empty() => {
                     return Err(no_such_key(key).into());
                 }
@@ -193,6 +201,7 @@ impl ObjectHandle<'_> {
                 return Err(self.missing(None, Some(named)).into());
             }
         }
+
         let id = VersionId::of_state(&state);
         match state.head.take().zip(id) {
             Some((head, version)) => Ok(Some(ObjectVersion {

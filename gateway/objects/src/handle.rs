@@ -70,14 +70,14 @@ impl Objects {
         self
     }
 
-    /// Shares the feeds of the process's gateway, whose consumers are then woken at once.
+    /// Uses the change feeds of this process's gateway, so that a write wakes their consumers at once.
     #[must_use]
     pub fn with_feeds(mut self, feeds: Feeds) -> Self {
         self.feeds = feeds;
         self
     }
 
-    /// Shares the connections of the process's gateway to its tiers.
+    /// Reuses the tier connections of this process's gateway.
     #[must_use]
     pub fn with_tier_stores(mut self, stores: TierStores) -> Self {
         self.tier_stores = stores;
@@ -106,13 +106,13 @@ impl Objects {
         self.default_encryption.as_ref()
     }
 
-    /// The coordinator of its quorums.
+    /// The coordinator that performs quorum reads and writes.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         self.catalog.coordinator()
     }
 
-    /// How much more buckets and accounts may hold.
+    /// The quotas of buckets and accounts.
     #[must_use]
     pub(crate) fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
@@ -124,7 +124,7 @@ impl Objects {
         &self.feeds
     }
 
-    /// A handle for one key. The caller has authorized `actor` against this state of the bucket.
+    /// Returns a handle for one key. The caller must have authorized `actor` against this state of the bucket.
     #[must_use]
     pub fn object<'a>(
         &'a self,
@@ -141,13 +141,13 @@ impl Objects {
     }
 }
 
-/// One key of a bucket, with its versions and uploads, as an actor uses it. The key need not exist.
+/// An actor's handle on one key of a bucket, including its versions and uploads. The key need not exist.
 ///
-/// Every method can fail with `BucketChanged`. Nothing has changed then: reload the bucket and call it again.
+/// Every method can fail with `BucketChanged`. The call then had no effect: reload the bucket and repeat it.
 #[derive(Clone, Copy)]
 pub struct ObjectHandle<'a> {
     pub(crate) objects: &'a Objects,
-    /// On whose behalf it acts.
+    /// The request or job that uses this handle.
     pub actor: &'a dyn Actor,
     /// The bucket.
     pub bucket: &'a Bucket,
@@ -165,13 +165,14 @@ impl<'a> ObjectHandle<'a> {
         Ok(read.await?.state.unwrap_or_default())
     }
 
-    /// The actor's invocation on this key. An operation adds its arguments.
+    /// Starts the digest that recognises retries of the actor's request on this key. Each operation adds its own arguments.
     #[must_use]
     pub fn invocation(&self) -> Invocation {
         self.actor.invocation(self.bucket).with(self.key.as_bytes())
     }
 
-    /// When a lifecycle rule expires `head`, if it is the current version and was written at `modified_ms`.
+    /// Returns when a lifecycle rule will expire `head`, assuming that it is the current version and was written at
+    /// `modified_ms`.
     #[must_use]
     pub fn expiration(&self, head: &ObjectHead, modified_ms: u64) -> Option<ScheduledExpiry<'a>> {
         let lifecycle = self.bucket.lifecycle.as_ref()?;
@@ -184,7 +185,7 @@ impl<'a> ObjectHandle<'a> {
         lifecycle.object_expires(self.objects.lifecycle_day, object, modified_ms)
     }
 
-    /// When a lifecycle rule aborts an upload.
+    /// Returns when a lifecycle rule will abort the upload, if any rule applies.
     #[must_use]
     pub fn upload_expiration(&self, upload: &OpenUpload) -> Option<ScheduledExpiry<'a>> {
         let lifecycle = self.bucket.lifecycle.as_ref()?;
@@ -195,7 +196,7 @@ impl<'a> ObjectHandle<'a> {
         )
     }
 
-    /// The same key in the reloaded bucket, if there is one.
+    /// Returns a handle for the same key that uses the `reloaded` bucket, if one is given.
     #[must_use]
     pub fn in_bucket(self, reloaded: Option<&'a Bucket>) -> Self {
         Self {
@@ -204,7 +205,7 @@ impl<'a> ObjectHandle<'a> {
         }
     }
 
-    /// The coordinator of its quorums.
+    /// The coordinator that performs quorum reads and writes.
     #[must_use]
     pub fn coordinator(&self) -> &'a Arc<Coordinator> {
         self.objects.coordinator()

@@ -1,4 +1,5 @@
-//! Lets a job take any time over the body of a new version. Its chunks belong to a hidden upload, like those of a rewrite.
+//! Hidden uploads let a job take as long as it needs to store the body of a new version. Clients cannot see such an upload. While
+//! it is open, garbage collection spares its chunks.
 
 use crate::{CommitOutcome, Mutation, ObjectHandle, PendingChunks};
 use ringfort_catalog::failure::OperationError;
@@ -10,7 +11,7 @@ use ringfort_types::alias::Alias;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 
 impl ObjectHandle<'_> {
-    /// Opens a hidden upload for a copy of `source`. That ends an earlier one for the same source, whose space is then freed.
+    /// Opens a hidden upload for a copy of `source`. Any earlier hidden upload for the same source is ended, and its space freed.
     pub async fn open_hidden_upload(
         &self,
         source: &VersionId,
@@ -45,7 +46,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Fails if the upload has ended already, because its chunks may then have been collected.
+/// Ends the hidden upload `owner` in the key's state. Fails if it has ended already, because garbage collection may then have
+/// deleted its chunks.
 pub(crate) fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
     if let BodyOwner::Upload(_) = owner {
         let mut rewrites = state.rewrites();

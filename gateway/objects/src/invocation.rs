@@ -1,7 +1,8 @@
 //! Recognises an SDK's retry of the same invocation (docs/internals/design/register.md).
 //!
-//! SDKs send the same id with each try of one call. It counts only together with everything that the request asks: a client that
-//! reuses an id must not be told of another request's success. Without an id there is no digest, and a retry is a new request.
+//! SDKs send the same invocation id with each try of one call. The id is hashed together with all of the request's arguments, so
+//! a client that reuses an id is never told of a different request's success. Without an id there is no digest, and a retry
+//! counts as a new request.
 //!
 //! Digests are stored, and a retry may reach another release. So the bytes that are hashed here must never change.
 
@@ -17,12 +18,12 @@ use ringfort_types::manifest::Extensions;
 
 const ID_BYTES_MAX: usize = 256;
 
-/// Collects what a request asks. The default has no id.
+/// Hashes a request's invocation id and arguments, to recognise its retries. The default value has no id, and yields no digest.
 #[derive(Default)]
 pub struct Invocation(Option<Box<blake3::Hasher>>);
 
 impl Invocation {
-    /// Begins with the client's id.
+    /// Starts a digest with the client's invocation id. An empty or overlong id counts as none.
     #[must_use]
     pub fn new(id: &[u8]) -> Self {
         Self((1..=ID_BYTES_MAX).contains(&id.len()).then(Box::default)).with(id)
@@ -58,7 +59,7 @@ impl Invocation {
         }
     }
 
-    /// Adds the checksum that an upload begins with.
+    /// Adds the checksum algorithm and type that a multipart upload is created with.
     pub(crate) fn with_checksum(self, checksum: Option<(ChecksumAlgorithm, ChecksumType)>) -> Self {
         let Some((algorithm, kind)) = checksum else {
             return self.with(b"None");
@@ -72,7 +73,7 @@ impl Invocation {
         self.with(format!("Some(({algorithm}, {}))", pascal_case(kind.name())).as_bytes())
     }
 
-    /// Adds the encryption that the request names, after its labels. Adds nothing if it names none.
+    /// Adds the encryption that the request asks for, if any. Call this after `with_labels`.
     pub(crate) fn with_encryption(self, request: &EncryptionRequest) -> Self {
         match (&request.customer, &request.managed) {
             (Some(key), _) => self.with(b"SSE-C").with(key.as_bytes()),
@@ -108,7 +109,7 @@ impl Invocation {
         })
     }
 
-    /// The digest, if there is an id.
+    /// Returns the digest, or `None` if the request has no invocation id.
     pub fn digest(self) -> Option<InvocationDigest> {
         let hash = self.0?.finalize();
         let mut digest = [0; 16];
@@ -180,12 +181,14 @@ mod tests {
         ] {
             assert_field(begun().with_condition(&condition), field);
         }
+
         assert_field(begun().with_checksum(None), "None");
         let names = "Crc32 Crc32c Crc64Nvme Sha1 Sha256 Sha512 Md5 XxHash64 XxHash3 XxHash128";
         for (algorithm, name) in ChecksumAlgorithm::ALL.into_iter().zip(names.split(' ')) {
             let invocation = begun().with_checksum(Some((algorithm, ChecksumType::FullObject)));
             assert_field(invocation, &format!("Some(({name}, FullObject))"));
         }
+
         assert_field(
             begun().with_acl(&RequestedAcl::Canned(CannedAcl::AwsExecRead)),
             "Canned(AwsExecRead)",

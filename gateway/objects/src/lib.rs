@@ -1,7 +1,7 @@
 //! The object layer: what S3 does to objects, without HTTP.
 //!
-//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through `ObjectHandle::commit` or, for
-//! existing versions, [`ObjectHandle::commit_edit`]. Every body goes through `body`. The caller authorizes.
+//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through `ObjectHandle::commit` or, for existing
+//! versions, [`ObjectHandle::commit_edit`]. Every body goes through the module `body`. Authorization is the caller's job.
 //!
 //! Background services live in crates above this one: rewrites, tiers and lifecycle. They change how a version is stored through
 //! [`swap`]. A read needs none of them, because [`tier_store`] fetches the bodies that are in a tier.

@@ -1,4 +1,4 @@
-//! Lists a bucket, or one of its snapshots if the bucket stands for that ([`Bucket::at_snapshot`]).
+//! Lists a bucket. If the `Bucket` value comes from [`Bucket::at_snapshot`], lists that snapshot instead.
 
 use crate::Objects;
 use ringfort_catalog::Bucket;
@@ -7,12 +7,12 @@ use ringfort_coordinator::{
 };
 
 impl Objects {
-    /// A page of objects, which is empty only at the end.
+    /// Lists a page of objects. The page is empty only at the end of the listing.
     pub async fn list(&self, bucket: &Bucket, query: &ListQuery) -> Result<ListPage, ReadError> {
         found_or_done(self.list_in_pieces(bucket, query).await?)
     }
 
-    /// A page of objects, for callers that can continue from [`ListPage::next`].
+    /// Lists a page of objects that may be short or empty even if more follow. The caller continues from [`ListPage::next`].
     pub async fn list_in_pieces(
         &self,
         bucket: &Bucket,

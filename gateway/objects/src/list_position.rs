@@ -3,7 +3,8 @@
 use ringfort_s3::error::S3Error;
 use ringfort_wire::message::After;
 
-/// After this marker. A marker that is a folded prefix, or lies under one, stands for all keys under it: S3 skips them.
+/// Returns the position after a listing marker. If the marker is a common prefix or lies under one, all keys under that prefix
+/// are skipped, as on S3.
 pub fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match folded(marker, prefix, delimiter) {
         _ if marker.is_empty() => After::Start,
@@ -12,7 +13,8 @@ pub fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> Afte
     }
 }
 
-/// After the `start-after` of ListObjectsV2, which names a key: the prefix above it is still shown for the keys that follow.
+/// Returns the position after the `start-after` key of ListObjectsV2. Unlike a marker, `a/b` does not skip the common prefix
+/// `a/`, which is still listed if it has later keys.
 pub fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match after_marker(key, prefix, delimiter) {
         After::Prefix(folded) if folded != key => After::Key(key.to_owned()),
@@ -20,7 +22,7 @@ pub fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     }
 }
 
-/// The common prefix that a listing shows for this key, if it folds it.
+/// Returns the common prefix that a listing shows in place of this key, if any.
 fn folded<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) -> Option<&'a str> {
     let delimiter = delimiter?;
     let at = key.strip_prefix(prefix)?.find(delimiter)?;
@@ -31,7 +33,7 @@ const KEY: u8 = b'k';
 const AT: u8 = b'a';
 const PREFIX: u8 = b'p';
 
-/// A token's payload for the position after the last entry of a page.
+/// Encodes a listing position as the payload of a continuation token.
 pub fn to_payload(after: &After) -> Vec<u8> {
     let (tag, text) = match after {
         After::Prefix(text) => (PREFIX, text.as_str()),
@@ -42,7 +44,7 @@ pub fn to_payload(after: &After) -> Vec<u8> {
     [&[tag], text.as_bytes()].concat()
 }
 
-/// The position in a payload; `InvalidArgument` if it holds none.
+/// Decodes the payload of a continuation token. Fails with `InvalidArgument` if it is malformed.
 pub fn from_payload(payload: Vec<u8>) -> Result<After, S3Error> {
     let refused = || {
         S3Error::invalid_argument(

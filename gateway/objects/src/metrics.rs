@@ -17,7 +17,7 @@ pub(crate) fn tier_failed(tier: &str) {
     counter!(TIER_ERRORS, "tier" => tier.to_owned()).increment(1);
 }
 
-/// A write was refused because it exceeds the quota of a bucket or an account.
+/// Counts a write that was refused because it exceeds the quota of a bucket or an account.
 pub(crate) fn quota_exceeded(whose: &'static str) {
     counter!(QUOTA_EXCEEDED, "of" => whose).increment(1);
 }

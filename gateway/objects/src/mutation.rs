@@ -39,18 +39,18 @@ impl NewObject {
     }
 }
 
-/// Decides inside a round whether something is to be removed.
+/// Decides, from the value that a proposal has just read, whether to remove an object or an upload.
 pub type RemovalFilter<'a, T> = &'a (dyn Fn(&T, &Seen<'_, KeyState>) -> bool + Sync);
 
 /// A change to a key.
 pub enum KeyMutation<'a> {
     /// Makes an object the current version.
     Put(&'a mut PendingPut),
-    /// Does the same, and ends the upload that the object was assembled from.
+    /// Makes an assembled multipart upload the current version, and ends the upload.
     Complete(&'a Completion),
     /// Removes the current object. A versioned bucket gets a delete marker. Open uploads remain.
     Delete,
-    /// Does the same if there is a current object and the filter selects it.
+    /// Like `Delete`, but only if there is a current object and the filter selects it.
     DeleteIf(RemovalFilter<'a, ObjectHead>),
     /// Opens an upload. The commit sets its date.
     OpenUpload(&'a OpenUpload),
@@ -99,7 +99,7 @@ impl Mutation for KeyMutation<'_> {
         match self {
             Self::Put(pending) => pending.rebase(object).await,
             Self::Complete(_) | Self::Delete | Self::AbortUpload(_) => Ok(()),
-            // These were derived from the bucket's old settings.
+            // These mutations were derived from the bucket's old settings, so the caller has to start over.
             Self::OpenUpload(_) | Self::DeleteIf(_) | Self::AbortUploadsIf(_) => {
                 Err(OperationError::BucketChanged)
             }
@@ -110,6 +110,7 @@ impl Mutation for KeyMutation<'_> {
         if let Self::AbortUpload(id) = self {
             object.free_parts(*id, HashSet::new());
         }
+
         let Proposed::Written {
             state,
             replaced: Some(replaced),
@@ -118,6 +119,7 @@ impl Mutation for KeyMutation<'_> {
         else {
             return;
         };
+
         match self {
             Self::Put(_) => object.free_displaced(state, replaced),
             Self::Complete(completion) => {
@@ -184,7 +186,7 @@ impl Round<'_, KeyState> {
                 parts_digest: completion.parts_digest,
             },
         });
-        // The bytes of its parts are counted already.
+        // The parts' bytes already count towards the quota, so only the object itself is added.
         self.put(state, &completion.object, UsageDelta::of_object(0))
             .map(Some)
     }
@@ -196,7 +198,8 @@ impl Round<'_, KeyState> {
         self.mark_deleted(state, None)
     }
 
-    /// This site's rules are no reason to hide a replica where it came from, so the marker is not sent there.
+    /// Deletes the current object for a lifecycle rule. If the object was replicated from another site, the delete marker is not
+    /// sent back there: this site's rules must not hide the original.
     fn expire<R>(&self, state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let origin = state.origin().map(|replica| Origin {
             sites: replica.sites,
@@ -271,7 +274,8 @@ impl Round<'_, KeyState> {
         })
     }
 
-    /// A client's new version. Its date is never before that of the newest one, unless another store has dated that far ahead.
+    /// Returns the id and date of a version that a client writes now. It is never dated before the key's newest version, unless
+    /// that one came from another store with a date far in the future.
     fn new_version(&self) -> Version {
         let now_ms = self.seen.written_ms(self.now_ms, 0);
         let newest = self.seen.state.and_then(|state| state.versions().newest);
@@ -303,6 +307,7 @@ impl Round<'_, KeyState> {
                 answer,
             };
         }
+
         let empty = KeyState::default();
         let before = self.seen.state.unwrap_or(&empty);
         let change = before.versions().put(version);
@@ -311,6 +316,7 @@ impl Round<'_, KeyState> {
         state.record_write(before, version);
         state.set_original_id(original_id);
         state.set_origin(origin);
+
         behind_rows(
             self.row,
             self.seen,

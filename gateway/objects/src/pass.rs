@@ -6,14 +6,15 @@ use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder, Step, SteppedJo
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 
-/// What a job supplies for a pass. After a crash or an error, the visits since the last checkpoint are repeated.
+/// A background job that works through buckets page by page. After a crash or an error, the pages since the last checkpoint are
+/// visited again.
 pub trait BucketPass: Sync {
-    /// What its register holds.
+    /// The job's stored record, which holds its lease and its cursor.
     type Record: Record;
     /// The position, and the counts so far.
     type Cursor: Clone + Send + Sync;
 
-    /// Whether it rests between pages while clients are active.
+    /// Whether the job pauses between pages while clients are active.
     const RESTS: bool = true;
 
     /// Works on one page, and moves the cursor past what is done. The cursor is saved even after an error.
@@ -22,7 +23,7 @@ pub trait BucketPass: Sync {
         cursor: &mut Self::Cursor,
     ) -> impl Future<Output = Result<Step, Interrupted>> + Send;
 
-    /// Where the record keeps its lease.
+    /// Returns the lease in the record. It marks which gateway works on the job.
     fn lease(record: &mut Self::Record) -> &mut Lease;
 
     /// Puts the cursor into the record.

@@ -1,4 +1,5 @@
-//! An object between its transfer and its commit. Its bucket may change meanwhile, and its body cannot be read again.
+//! An object whose body is stored but not yet committed. If its bucket's settings change in between, the object has to be
+//! adapted, because the client's body cannot be read a second time.
 
 use crate::body::plain_checksums;
 use crate::encryption::BodyCipher;
@@ -12,12 +13,12 @@ use ringfort_types::manifest::BodyPlace;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::seal_inline;
 
-/// A new object, with what it takes to adapt it to other bucket settings.
+/// A new object awaiting its commit, with everything needed to adapt it if the bucket's settings change.
 pub struct PendingPut {
     pub(crate) object: NewObject,
     pub(crate) request: EncryptionRequest,
     pub(crate) cipher: BodyCipher,
-    /// Whether it has the data key of the object that it is a copy of.
+    /// Whether the object is a copy that shares its source's data key.
     pub(crate) is_key_shared: bool,
     pub(crate) digests: BodyDigests,
     /// The plaintext of an inline body.
@@ -25,7 +26,7 @@ pub struct PendingPut {
 }
 
 impl PendingPut {
-    /// Gives the head the ETag, the checksums and the label that its cipher calls for.
+    /// Sets the parts of the object's metadata that depend on its encryption: the ETag, the checksums and the KMS label.
     pub(crate) fn apply_cipher(&mut self, environment: &Environment) {
         let head = &mut self.object.head;
         head.etag = hex::encode(self.cipher.etag_digest(self.digests.md5));
@@ -34,7 +35,7 @@ impl PendingPut {
         self.cipher.set_label(&mut head.extensions);
     }
 
-    /// Applies the ownership and the encryption of a bucket that has changed. Chunks keep their data key.
+    /// Applies the bucket's new ownership and encryption settings to the object. Stored chunks keep their data key.
     pub(crate) async fn rebase(&mut self, handle: ObjectHandle<'_>) -> Result<(), OperationError> {
         let (head, environment) = (&mut self.object.head, handle.coordinator().environment());
         handle.actor.set_acl(handle.bucket, &mut head.extensions)?;
@@ -43,9 +44,10 @@ impl PendingPut {
             .await?;
         let is_alike = |before: &StoredKey| self.cipher.protects_like(before);
         if self.is_key_shared && !head.body.key().is_some_and(is_alike) {
-            // The copy has to start over, with a data key of its own.
+            // The copy is no longer protected like its source, so it has to start over with a data key of its own.
             return Err(OperationError::BucketChanged);
         }
+
         let key = self.cipher.key.as_ref();
         let wrapped = key.filter(|key| key.stored().envelope().is_some());
         if head.body.is_inline() {
@@ -65,9 +67,10 @@ impl PendingPut {
                 }
             };
         } else if wrapped.is_some() {
-            // The transfer began below feature level 3, so its chunks are not sealed.
+            // The bucket now requires encryption, but the chunks are plaintext because the transfer began below feature level 3.
             return Err(OperationError::BucketChanged);
         }
+
         self.apply_cipher(environment);
         Ok(())
     }

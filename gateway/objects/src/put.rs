@@ -33,32 +33,34 @@ const RESEND_WINDOW_MS: u64 = 31 * 60 * 1000;
 /// How to store an object.
 #[derive(Default)]
 pub struct PutOptions {
-    /// Its standard headers and user metadata.
+    /// The object's standard headers and user metadata.
     pub headers: ObjectHeaders,
-    /// Its storage class, tags, lock and ACL.
+    /// The object's storage class, tags, lock and ACL.
     pub labels: Extensions,
-    /// Its encryption, unless it is to get the bucket's default.
+    /// The requested encryption. If it names none, the bucket's default applies.
     pub encryption: EncryptionRequest,
-    /// What must hold for the object that it replaces.
+    /// The condition that the key's current object must meet.
     pub condition: WriteCondition,
-    /// Whether the sender holds the body back, so that it pays to check the condition first.
+    /// Whether the client waits for `100 Continue` before it sends the body. Checking the condition first can then save the
+    /// upload.
     pub is_body_deferred: bool,
     /// By how many bytes the body may be shorter than announced.
     pub length_slack: u64,
 }
 
-/// The object that a copy reads. The caller has authorized that.
+/// The object that a copy reads. The caller must have authorized the read.
 pub struct SourceObject {
-    /// Its bucket.
+    /// The source's bucket.
     pub bucket: Arc<Bucket>,
-    /// Its key.
+    /// The source's key.
     pub key: ObjectKey,
-    /// Its version, found with its body.
+    /// The version to copy. It must have been found with `wants_body` set.
     pub version: ObjectVersion,
 }
 
 impl ObjectHandle<'_> {
-    /// Stores a body and makes it the current version. `decoder` verifies it; [`PayloadReader::plain`] only checks its length.
+    /// Stores a body and makes it the current version. `decoder` verifies the body. Pass [`PayloadReader::plain`] to check only
+    /// its length.
     pub async fn put(
         &self,
         options: PutOptions,
@@ -94,7 +96,7 @@ impl ObjectHandle<'_> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
         let mut cipher = self.new_cipher(&options.encryption, None).await?;
-        // An opaque ETag differs with each try, so a retry is recognised by its source instead.
+        // With SSE-C and SSE-KMS, each try produces a different ETag. So a retry is recognised by the name of its source instead.
         let content = cipher
             .hides_digests
             .then(|| format!("{}/{}", source.bucket.name, source.key.as_str()));
@@ -105,11 +107,14 @@ impl ObjectHandle<'_> {
             return Ok(earlier);
         }
         self.precheck_object_quota(head.size).await?;
+
         let of_source = head
             .checksums
             .first()
             .map(|it| stored_checksums::to_algorithm(it.algorithm));
         let checksum = checksum.or(of_source).unwrap_or(ChecksumAlgorithm::DEFAULT);
+
+        // The copy can share the source's stored bytes only if it may also share its data key.
         let mut links = self.link_source(source, &options.labels).await?;
         if links.is_ok() {
             match self.shared_cipher(&options.encryption, source).await? {
@@ -118,6 +123,7 @@ impl ObjectHandle<'_> {
             }
         }
         let is_key_shared = links.is_ok();
+
         let id = self.coordinator().operation(None).id;
         let body_options = BodyOptions {
             owner: BodyOwner::Operation(id),
@@ -131,7 +137,7 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    /// Refuses a write whose condition is false already. Otherwise the commit decides.
+    /// Refuses a write early if its condition is already false. A write that passes is checked again by the commit.
     async fn precheck_condition(&self, condition: &WriteCondition) -> Result<(), S3Error> {
         if let Ok(state) = self.state().await
             && let Some(head) = &state.head
@@ -142,7 +148,8 @@ impl ObjectHandle<'_> {
         Ok(())
     }
 
-    /// Saves a copy if an earlier try has stored it, or if its condition is false already.
+    /// Avoids needless copying. Returns the result of an earlier try that has stored the copy, and fails if the condition is
+    /// already false. Returns `None` if the copy should go ahead.
     async fn precheck_copy(
         &self,
         options: &PutOptions,
@@ -154,8 +161,10 @@ impl ObjectHandle<'_> {
         {
             return Ok(None);
         }
+
         let state = self.state().await?;
-        // The copy's ETag is not known in advance. If this call created the current object, it is that object's.
+        // Recognising a retry needs the copy's ETag, which is not known yet. But if an earlier try created the current object,
+        // the ETag is that object's.
         if let Some(head) = &state.head
             && let Some(invocation) =
                 self.put_invocation(options, content.unwrap_or(&head.etag), size)
@@ -166,17 +175,18 @@ impl ObjectHandle<'_> {
                 .await;
             return Ok(Some(self.put_result(receipt, record.ballot, Some(head))));
         }
+
         check_condition(&options.condition, Some(&state), self.key)?;
         Ok(None)
     }
 
     async fn precheck_object_quota(&self, size: u64) -> Result<(), OperationError> {
         if self.actor.retry_status() == RetryStatus::Retry {
-            // An earlier try may have stored it.
+            // An earlier try may have stored the object and used up the quota. Its retry must still succeed.
             return Ok(());
         }
         let exact = async {
-            // Boxed: only a write near its quota gets here.
+            // Only a write that is close to its quota pays for this read.
             let state = self.state().await.ok()?;
             Some(usage_delta(self.bucket.versioning, Some(&state), size))
         };
@@ -184,7 +194,10 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    /// `content` stands for the body. The digest confirms no guess of it, because the client's random id is not stored.
+    /// Returns the digest that recognises retries of this PUT. `content` identifies the body, usually by its MD5.
+    ///
+    /// The stored digest cannot be used to confirm a guess of the body, because it includes the client's random invocation id,
+    /// which is not stored.
     fn put_invocation(
         &self,
         options: &PutOptions,
@@ -215,11 +228,12 @@ impl ObjectHandle<'_> {
         let (list, inline) = body.place().await?;
         let content = content.unwrap_or_else(|| hex::encode(digests.md5));
         let invocation = self.put_invocation(&options, &content, digests.size);
-        // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
+        // Keep the operation id under which the chunks were stored, but start the deadline only now that the transfer is over.
         let operation = OperationContext {
             id,
             ..self.coordinator().operation(invocation)
         };
+
         let head = ObjectHead {
             version: Ballot::ZERO,
             owner,
@@ -245,6 +259,7 @@ impl ObjectHandle<'_> {
             },
         };
         pending.apply_cipher(self.coordinator().environment());
+
         let chunks = PendingChunks {
             body: Some(body),
             list: Some(list),
@@ -257,16 +272,18 @@ impl ObjectHandle<'_> {
                 chunks,
             )
             .await?;
+
         let mut result = self.result_of_commit(&committed, &pending.object.head)?;
         if pending.cipher.hides_digests {
-            // The stored ones are sealed, perhaps under the key of an earlier try.
+            // Report the checksums that this try computed. The stored ones are encrypted, perhaps with the key of an earlier try.
             result.receipt.checksums = plain_checksums(&pending.digests);
         }
         Ok(result)
     }
 }
 
-/// Whether this same call may have written an object: even a first try may have been sent twice, by a proxy.
+/// Whether an object written at `modified_ms` may come from this same call. Even a first try can arrive twice, if a proxy resends
+/// it.
 fn may_be_own_write(status: RetryStatus, modified_ms: u64, now_ms: u64) -> bool {
     match status {
         RetryStatus::Untracked => false,

@@ -1,4 +1,4 @@
-//! What a writer is told about its new object.
+//! The result that a client gets for a new object.
 
 use crate::{CommitResult, ObjectHandle, object_encryption};
 use ringfort_catalog::failure::OperationError;
@@ -11,20 +11,20 @@ use ringfort_s3::names::VersionId;
 use ringfort_types::manifest::{KeyState, ObjectHead, StoredChecksum};
 use serde::{Deserialize, Serialize};
 
-/// A stored object.
+/// The result of storing an object.
 #[derive(Debug)]
 pub struct PutResult {
-    /// Its ETag, date and checksums.
+    /// The object's ETag, date and checksums.
     pub receipt: WriteReceipt,
-    /// Its version, if the bucket is versioned.
+    /// The new version's id, if the bucket is versioned.
     pub version: Option<VersionId>,
-    /// When and by which lifecycle rule it expires, in S3's words.
+    /// The value of `x-amz-expiration`: when the object expires, and by which lifecycle rule.
     pub expiration: Option<String>,
-    /// How it is encrypted, if with SSE-S3 or SSE-KMS.
+    /// The object's SSE-S3 or SSE-KMS settings, if it uses either.
     pub encryption: Option<ManagedEncryption>,
 }
 
-/// The answer for a stored object; kept with the operation, so that a retry gets the same one.
+/// The details of a new object that the response reports. They are stored with the operation, so a retry gets the same response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteReceipt {
     pub etag: String,

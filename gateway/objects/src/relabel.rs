@@ -34,6 +34,7 @@ impl ObjectHandle<'_> {
             self.stamp_labels(&before.extensions, &mut head.extensions);
             Ok::<_, S3Error>((name, head))
         };
+
         let operation = self.coordinator().operation(invocation);
         let edited = self.commit_edit(operation, condition, |edit| {
             let versions = edit.state().versions();
@@ -48,6 +49,7 @@ impl ObjectHandle<'_> {
                     .version(id)?
                     .filter(|it| named.is_none_or(|named| named.names(it)));
             }
+
             let (name, head) = match found.map(&changed) {
                 Some(Ok(changed)) => changed,
                 Some(Err(error)) => return Ok(Err(error)),
@@ -56,10 +58,12 @@ impl ObjectHandle<'_> {
                 }
                 None => return Ok(Err(self.missing(None, named))),
             };
+
             edit.set_answer(name.as_str().as_bytes().to_vec());
             let amended = edit.amend(head.version, head)?;
             Ok(amended.map(|()| name).map_err(refuse_held))
         });
+
         match edited.await? {
             Edited::Done(result) => Ok(result?),
             Edited::Repeated(answer) => Ok(VersionId::parse(&String::from_utf8_lossy(&answer))?),

@@ -1,4 +1,5 @@
-//! Continues a download whose chunks a rewrite has replaced. The version is the same, so its bytes are too.
+//! Continues a download if a background rewrite replaces the object's chunks in the middle of it. The version stays the same, so
+//! the new chunks hold the same content.
 
 use crate::{ObjectHandle, Objects, System};
 use bytes::Bytes;
@@ -19,16 +20,17 @@ struct ResumableRead {
     version: Ballot,
     /// The owner of the chunks that `body` reads.
     owner: BodyOwner,
-    /// A relocation keeps the key, and with SSE-C only the client can unwrap it.
+    /// The data key, as stored and unwrapped. A body that is only moved keeps its key, and with SSE-C we could not unwrap it
+    /// again without the client.
     data_key: Option<(StoredKey, DataKey)>,
-    /// Whether `body` reads a restored copy, so that the tier is left to try.
+    /// Whether `body` reads a local copy made by RestoreObject. If that fails, the original in the tier can still be read.
     is_restored_copy: bool,
     remaining: Range<u64>,
     body: BodyStream,
 }
 
 impl ObjectHandle<'_> {
-    /// Makes `body`, which is this range of `head`, outlast rewrites.
+    /// Wraps `body`, which streams `range` of `head`, so that it continues from the new chunks if the version is rewritten.
     pub(crate) fn resumable(
         &self,
         head: &ObjectHead,
@@ -65,14 +67,14 @@ impl ResumableRead {
                 }
                 Err(error) => error,
             };
-            // If the manifest cannot be read either, the first error says more.
+            // If reopening fails too, report the original error, which is more informative.
             if !self.reopen().await.unwrap_or(false) {
                 return Err(error);
             }
         }
     }
 
-    /// Returns whether the version has other chunks by now, or another copy in its tier.
+    /// Points the stream at the version's new chunks, or at its copy in a tier. Returns `false` if there is nothing else to try.
     async fn reopen(&mut self) -> Result<bool, OperationError> {
         let Some(bucket) = self.objects.catalog.bucket_fresh(&self.bucket).await? else {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! What a listing cannot tell: the tags and metadata of its objects, and which of them meet a search's conditions.
+//! Searches for objects, and reads the details that a listing lacks: tags and metadata.
 //!
 //! There is no index. A page is one listing, and at most one read for each of its entries.
 
@@ -19,11 +19,12 @@ use ringfort_wire::task::boxed;
 
 const READS_AT_ONCE: usize = 16;
 
-/// Whether the searcher may read the tags that this key has.
+/// Decides, from a key and its tags, whether the user who searches may read those tags.
 pub type MayReadTags<'a> = &'a (dyn Fn(&str, &Tags) -> bool + Sync);
 
 impl Objects {
-    /// The head of each listed key, or of the named version of it. `None` for one that was deleted after the listing.
+    /// Reads the metadata of each listed key, or of the version named with it. An entry is `None` if it was deleted after the
+    /// listing.
     #[boxed]
     pub async fn listed_heads(
         &self,
@@ -58,7 +59,8 @@ impl Objects {
         }
     }
 
-    /// Searches the next keys. The caller has [checked](SearchRequest::check) the request, and may list its prefix.
+    /// Searches the next page of keys. The caller must have [checked](SearchRequest::check) the request, and authorized listing
+    /// its prefix.
     #[boxed]
     pub async fn search_page<'a>(
         &self,
@@ -76,6 +78,7 @@ impl Objects {
         };
         let coordinator = self.coordinator();
         let listed = coordinator.list_in_pieces(bucket.reference, &query).await?;
+
         let last = listed.entries.last().map(|it| After::Key(it.name().into()));
         let next = listed.next.or(last).filter(|_| listed.is_truncated);
         let mut page = SearchPage {
@@ -98,6 +101,8 @@ impl Objects {
         if request.tags.is_empty() {
             return Ok(page);
         }
+
+        // Listings have no tags, so each remaining candidate costs a read.
         let candidates = std::mem::take(&mut page.objects);
         let keys: Vec<(&str, Option<&str>)> =
             candidates.iter().map(|it| (&*it.key, None)).collect();
@@ -124,7 +129,7 @@ impl Objects {
     }
 }
 
-/// Whether an object meets the conditions, as far as it is known: its tags count only once they have been read.
+/// Whether an object meets the search's conditions. Conditions on tags are ignored until its tags have been read.
 fn matches(request: &SearchRequest, object: &FoundObject) -> bool {
     let fits = |pattern: &Option<String>, text: &str| {
         let mut patterns = pattern.iter();
@@ -175,8 +180,9 @@ mod tests {
             let object = objects.object(&System, &bucket, &key);
             put_text(object, "body", options).await.unwrap();
         }
+
         let mut request = SearchRequest {
-            // The test's node also lists the catalog's rows.
+            // The prefix excludes the catalog's own rows, which the test node lists too.
             prefix: "x".into(),
             name: Some("*.jpg".into()),
             tags: vec![WantedTag {
@@ -187,6 +193,7 @@ mod tests {
             keys_max: Some(2),
             ..SearchRequest::default()
         };
+
         let may_read_tags = |key: &str, _: &Tags| !key.contains("secret");
         let mut pages = Vec::new();
         while pages.is_empty() || request.after.is_some() {

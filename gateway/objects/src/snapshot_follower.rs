@@ -1,7 +1,8 @@
-//! Lets a write go on when a snapshot is taken or deleted under it, so that a schedule fails no requests.
+//! Lets a write continue if a snapshot of its bucket is taken or deleted meanwhile, so that scheduled snapshots fail no requests.
 //!
-//! Its next attempt finds out whether the earlier one was applied, and otherwise writes under the new generation. After any other
-//! change, an earlier attempt must not be acknowledged: the bucket may have been found empty, or handed over to another site.
+//! The write's next attempt finds out whether the earlier one was applied, and otherwise writes under the bucket's new
+//! generation. That is safe only for snapshots. After any other change to the bucket, an earlier attempt must not be
+//! acknowledged: the bucket may have been deleted as empty, or handed over to another site.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -28,7 +29,7 @@ impl<'a> SnapshotFollower<'a> {
         }
     }
 
-    /// The bucket under which the write has gone on, if it has.
+    /// Returns the reloaded bucket with which the write continued, or `None` if there was no such reload.
     pub(crate) fn into_latest(self) -> Option<Arc<Bucket>> {
         self.latest.into_inner()
     }

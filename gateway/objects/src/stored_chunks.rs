@@ -1,4 +1,4 @@
-//! Reads chunks as they are stored, within the gateway's memory for bodies.
+//! Reads chunks without decrypting them, within the gateway's memory budget for bodies.
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
@@ -11,7 +11,8 @@ use ringfort_types::sealed::FRAME_BYTES;
 /// The most that an export reads at once while memory is short.
 const SHORT_PIECE_BYTES: u32 = 1 << 20;
 
-/// Yields each chunk in one piece, checked against its digest. It waits for memory, so drop each before asking for the next.
+/// Yields each chunk in one piece, checked against its digest. The stream waits for free memory, so drop each chunk before asking
+/// for the next.
 pub fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
     let coordinator = coordinator.clone();
     Box::pin(stream::iter(chunks).then(move |chunk| {
@@ -24,7 +25,7 @@ pub fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
     }))
 }
 
-/// A sealed inline body as one chunk.
+/// Presents an encrypted inline body as a single chunk.
 pub(crate) fn inline(
     head: &ObjectHead,
     body: &Bytes,
@@ -33,10 +34,10 @@ pub(crate) fn inline(
     Ok((vec![chunk], Box::pin(stream::iter([Ok(frames)]))))
 }
 
-/// Sealed chunks in the form that another cluster imports, and its length.
+/// Streams encrypted chunks in the format that another cluster imports. Returns the stream's length, and the stream.
 ///
-/// The importer waits for memory. Two clusters that replicate to each other would wait for ever if their exports could take all of
-/// it. So an export gets what a download would, and goes on frame by frame when that is used up.
+/// An import waits for free memory. If exports could take all of it, two clusters that replicate to each other would deadlock. So
+/// an export gets only the memory that a download would, and continues one frame at a time when that runs out.
 pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, BodyStream) {
     let lengths = chunks
         .iter()
@@ -54,7 +55,7 @@ fn pieces(coordinator: Coordinator, chunk: ChunkRef) -> BodyStream {
     }))
 }
 
-/// The piece at `start`, and where it ends.
+/// Reads the piece of a chunk that begins at `start`, and returns it with its end offset. Returns `None` at the end of the chunk.
 async fn next_piece(
     coordinator: Coordinator,
     chunk: ChunkRef,
@@ -68,9 +69,9 @@ async fn next_piece(
     Ok(Some((memory.attach(data), start + len)))
 }
 
-/// Memory for as many of `left` bytes as there is now.
+/// Reserves memory for up to `left` bytes, without waiting. Returns the length that was granted, and the reservation.
 fn reserve_piece(coordinator: &Coordinator, left: u32) -> (u32, Reservation) {
-    // Under the lowest limits, one whole chunk could take what importers need.
+    // Take the whole rest only if twice as much is free. With a very low memory limit, one chunk could otherwise starve imports.
     let mut len = match coordinator.try_reserve_buffer(2 * left as usize) {
         Some(_) => left,
         None => left.min(SHORT_PIECE_BYTES),
@@ -79,7 +80,7 @@ fn reserve_piece(coordinator: &Coordinator, left: u32) -> (u32, Reservation) {
         if let Some(memory) = coordinator.try_reserve_buffer(len as usize) {
             return (len, memory);
         }
-        // One frame is always granted.
+        // The loop ends, because memory for one frame is always granted.
         len = (len / 2).max(FRAME_BYTES);
     }
 }

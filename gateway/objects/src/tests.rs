@@ -25,7 +25,7 @@ pub(crate) async fn new_bucket(catalog: &Catalog, versioning: Versioning) -> Buc
         .await
         .unwrap();
     let mut bucket = Arc::unwrap_or_clone(catalog.bucket(&name).await.unwrap().unwrap());
-    // The node knows no other generation.
+    // The test node only knows generation 0 of a bucket.
     bucket.reference.generation = Generation(0);
     bucket.versioning = versioning;
     bucket

@@ -1,4 +1,5 @@
-//! From the id that a client names to a version. Each version has exactly one id, so no other spelling escapes a policy.
+//! Resolves the version ids that clients send. Each version has exactly one id, so a client cannot evade a policy by naming the
+//! same version differently.
 
 use crate::ObjectHandle;
 use ringfort_catalog::failure::OperationError;
@@ -12,7 +13,8 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// The stored id of the imported version that has this id, or had it until recently. Reads nothing unless the bucket was imported.
+    /// Translates an id that was imported from another store to the internal id of its version, even if that version was recently
+    /// removed. Reads nothing unless the bucket has such ids.
     #[boxed]
     pub async fn resolve_alias(
         &self,
@@ -27,8 +29,10 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Resolves an alias, given the key's state. An alias is written before its version leaves the key, so it must be read after
-    /// the key.
+    /// Like [`Self::resolve_alias`], given the key's state.
+    ///
+    /// An alias is a row that maps an imported id to an internal one. It is written just before its version stops being the
+    /// newest, so it must be read after the key's state.
     pub(crate) async fn resolve_alias_in(
         &self,
         state: &KeyState,
@@ -58,7 +62,7 @@ impl ObjectHandle<'_> {
         self.bucket.has_original_ids() || !named.is_foreign()
     }
 
-    /// The error if `found` holds a delete marker or nothing.
+    /// Returns the error for a lookup that found a delete marker or nothing.
     pub(crate) fn missing(&self, found: Option<&KeyState>, named: Option<&VersionId>) -> S3Error {
         match (found.and_then(|state| state.versions().newest), named) {
             (Some(marker), _) => {

@@ -1,4 +1,5 @@
-//! Walks the versions of a bucket, page by page. It finds every version that exists throughout. The caller holds the position.
+//! Walks the versions of a bucket, page by page. It finds every version that exists for the whole duration of the walk. The
+//! caller keeps the position between pages.
 
 use ringfort_coordinator::{AfterVersion, BucketRef, Coordinator, ReadError, VersionQuery};
 use ringfort_ring::ballot::Ballot;
@@ -13,31 +14,32 @@ use ringfort_wire::task::boxed;
 /// A walk continues after this version.
 pub type Position = (ObjectKey, Ballot);
 
-/// Versions, and where to continue unless they are the last. A long run of removed versions yields empty pages.
+/// A page of versions, and the position at which to continue (`None` at the end). A long run of removed versions yields empty
+/// pages.
 pub type WalkedPage = (Vec<WalkedVersion>, Option<Position>);
 
-/// A walk by key, and from newest to oldest.
+/// A walk over a bucket's versions: in key order, and within each key from newest to oldest.
 pub struct VersionWalk<'a> {
     coordinator: &'a Coordinator,
     bucket: BucketRef,
     limit: usize,
-    /// Only keys that begin with this.
+    /// Limits the walk to keys with this prefix.
     pub prefix: &'a str,
-    /// Only what this snapshot shows: one version of each object.
+    /// Limits the walk to the versions that this snapshot shows, one per object.
     pub as_of: Option<Generation>,
 }
 
 /// A version, as a listing shows it.
 pub struct WalkedVersion {
     pub key: ObjectKey,
-    /// Its place in the key's history.
+    /// The version's internal id and date.
     pub version: Version,
-    /// The id that it had in another store.
+    /// The version's id in the store that it was copied from, if any.
     pub original_id: Option<String>,
     pub is_latest: bool,
     /// `None` for a delete marker.
     pub object: Option<ObjectSummary>,
-    /// Which snapshots hold it.
+    /// The bucket generations in which the version was written and replaced. They decide which snapshots hold it.
     pub stamp: Stamp,
 }
 
@@ -48,7 +50,7 @@ impl WalkedVersion {
         VersionId::of(self.version, self.original_id.as_deref())
     }
 
-    /// The bytes of its body.
+    /// The size of the body in bytes, or 0 for a delete marker.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.object.as_ref().map_or(0, |it| it.size)
@@ -91,6 +93,7 @@ impl<'a> VersionWalk<'a> {
             Some(at) => coordinator.list_versions_as_of(bucket, &query, at).await?,
             None => coordinator.list_versions(bucket, &query).await?,
         };
+
         let mut versions = Vec::with_capacity(page.entries.len());
         for it in page.take_versions() {
             versions.push(WalkedVersion {
@@ -102,6 +105,7 @@ impl<'a> VersionWalk<'a> {
                 stamp: it.stamp,
             });
         }
+
         let next = match page.next {
             Some((key, id)) => Some((parse_key(&key)?, id.unwrap_or(Ballot::ZERO))),
             None => None,

@@ -140,13 +140,13 @@ impl Provider {
         }
     }
 
-    /// The key of this id; `None`: the provider has none.
+    /// Returns the provider's signing key with this id, or `None` if the provider has no such key.
     async fn key(&self, id: Option<&str>) -> Result<Option<ProviderKey>, TokenError> {
         let came = Instant::now();
         let found = self.keys.lock().find(id, came);
         let (_waiting, _asking) = match found {
             KeyLookup::Fresh(key) => return Ok(Some(key)),
-            // It counts while somebody else asks whether it still does.
+            // Use the stale key while another request refreshes it.
             KeyLookup::Old(key) => match self.asking.try_lock() {
                 Ok(asking) => (None, asking),
                 Err(_) => return Ok(Some(key)),
@@ -157,17 +157,20 @@ impl Provider {
                 (Some(waiting), self.asking.lock().await)
             }
         };
-        // Whoever asked before may have learned it.
+
+        // The request that held the lock before us may have fetched the key.
         let known = match self.keys.lock().find(id, Instant::now()) {
             KeyLookup::Fresh(key) => return Ok(Some(key)),
             KeyLookup::Old(key) => Some(key),
             KeyLookup::Nothing => None,
         };
-        // One question answers all who had come before it, also if the provider does not.
+
+        // A fetch serves all requests that arrived before it began. They do not fetch again, even if it failed.
         let (is_answered, began) = (self.keys.lock().is_answered_since(came), Instant::now());
         if is_answered || !self.keys.lock().may_ask(began) {
             return self.without_asking(known);
         }
+
         let answer = fetch::keys(self.http.as_ref(), &self.issuer).await;
         self.keys.lock().note_answer(began);
         match answer {

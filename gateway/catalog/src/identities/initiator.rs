@@ -31,7 +31,7 @@ pub(super) fn withhold(user: &Identity, policies: &mut [NamedPolicy]) -> Vec<Per
     INITIATOR_ACTIONS.into_iter().filter(is_withheld).collect()
 }
 
-/// One to which somebody has added other actions is theirs.
+/// Whether Ringfort generated this Deny. If an operator has added other actions to it, it is the operator's own and is kept.
 fn is_stored_denial(statement: &Statement) -> bool {
     let mut others = Permission::ALL
         .iter()

@@ -9,7 +9,8 @@ use ringfort_s3::stored_checksums::to_value;
 use ringfort_types::manifest::{BodyOwner, PartSummary, StoredChecksum};
 use std::ops::Range;
 
-/// `None` unless the range was uploaded in one request, and its MD5 and its checksum in `algorithm` were kept.
+/// Returns the digests of `range` from the source's metadata. Returns `None` unless the range was uploaded in one request, and
+/// both its MD5 and its checksum in `algorithm` were stored.
 pub(super) fn known_digests(
     source: &SourceObject,
     parts: &[PartSummary],
@@ -33,6 +34,7 @@ pub(super) fn known_digests(
         let kept = head.part_digests(position)?;
         (kept.md5, &parts.get(position)?.checksums, Some(kept.crc64))
     };
+
     let checksum = match algorithm {
         ChecksumAlgorithm::Crc64Nvme => ChecksumValue::from_bytes(algorithm, crc64?),
         _ => find(checksums, algorithm),
@@ -45,13 +47,16 @@ pub(super) fn known_digests(
     })
 }
 
-/// Whether the ETag of a source in one piece can stand for its MD5.
+/// Whether the ETag of a single-part source can be used as its MD5.
 ///
-/// Imports, replicas and rewrites keep the ETag that a body had under another encryption. They write under a hidden upload, except
-/// for short foreign bodies. So does a clone, whose bucket does not show that its source had foreign versions.
+/// That is unsafe after an import, a replication or a rewrite: they keep an ETag that may stem from another kind of encryption.
+/// Such bodies are recognised by their owner, which is a hidden upload. The exception is short bodies from other stores, which
+/// are recognised by their bucket. Clones use hidden uploads too, which matters because a clone's bucket does not record that its
+/// source had versions from other stores.
 fn is_etag_reusable(source: &SourceObject) -> bool {
     let (head, is_native) = (&source.version.head, !source.bucket.has_foreign_versions());
-    // The copy's ETag is then a keyed hash, which may be made from anything that identifies the bytes.
+    // With SSE-C and SSE-KMS, the copy's ETag is a keyed hash. Its input only has to identify the bytes, and need not be their
+    // MD5.
     source.version.cipher.hides_digests
         || match head.owner {
             BodyOwner::Operation(_) => is_native || head.size > BUFFERED_BYTES_MAX as u64,
@@ -66,7 +71,7 @@ fn find(checksums: &[StoredChecksum], algorithm: ChecksumAlgorithm) -> Option<Ch
         .find(|it| it.algorithm() == algorithm)
 }
 
-/// The position of the part that is exactly this range.
+/// Returns the index of the part that covers exactly this range.
 fn position_of(parts: &[PartSummary], range: &Range<u64>) -> Option<usize> {
     let mut end = 0;
     parts.iter().position(|part| {

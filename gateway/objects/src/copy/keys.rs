@@ -1,7 +1,7 @@
-//! When a copy may have its source's data key: only if that is protected in the same way.
+//! Decides whether a copy may share its source's data key. It may only if both protect the key in the same way.
 //!
-//! A bare key stays in old segments and backups, so it would open an encrypted copy. And a data key that a leaked generation has
-//! wrapped would outlive the rotation.
+//! A key that was stored unwrapped remains in old log segments and backups, where it could be used to decrypt an encrypted copy.
+//! Likewise, if a KMS key was rotated because it leaked, new copies must not use data keys that the leaked key has wrapped.
 
 use crate::encryption::{BodyCipher, kms_failure};
 use crate::{ObjectHandle, SourceObject};
@@ -12,13 +12,14 @@ use ringfort_types::data_key::StoredKey;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// The cipher of a copy that has the data key of its source, wrapped anew. `None` if the request protects it differently.
+    /// Returns a cipher with the source's data key, wrapped again for the copy. Returns `None` if the request asks for different
+    /// protection than the source has.
     pub(crate) async fn shared_cipher(
         &self,
         request: &EncryptionRequest,
         source: &SourceObject,
     ) -> Result<Option<BodyCipher>, OperationError> {
-        // An envelope does not say which customer's key made it.
+        // A wrapped key does not record which SSE-C key wrapped it, so compare the two keys in the request.
         let is_same_customer = request.customer == request.source;
         let Some(key) = source.body_key().filter(|_| is_same_customer) else {
             return Ok(None);
@@ -28,7 +29,8 @@ impl ObjectHandle<'_> {
         Ok(cipher.protects_like(key.stored()).then_some(cipher))
     }
 
-    /// The same data key with the same kind of encryption, for this bucket. Only a customer can wrap one of SSE-C again.
+    /// Wraps a data key again for this bucket, with the same kind of encryption. An SSE-C key is returned unchanged, because only
+    /// the customer can unwrap it.
     #[boxed]
     pub(crate) async fn wrap_anew(&self, key: &StoredKey) -> Result<StoredKey, OperationError> {
         let envelope = key.envelope().map(Envelope::decode).transpose();
@@ -46,13 +48,16 @@ impl ObjectHandle<'_> {
 }
 
 impl BodyCipher {
-    /// Whether an upload may take the data key of a source. Complete may lack the key of SSE-C, and with SSE-KMS too, ETags and
-    /// sealed checksums depend on the data key.
+    /// Whether a multipart upload with this cipher may adopt the data key of a copy source.
+    ///
+    /// With SSE-C and SSE-KMS it may not, because ETags and encrypted checksums depend on the data key. With SSE-C,
+    /// CompleteMultipartUpload may also come without the customer's key.
     pub(crate) fn lets_parts_link(&self) -> bool {
         !self.hides_digests
     }
 
-    /// Whether its key and `other` are both bare, or wrapped by the same kind of encryption and the same generation of a key.
+    /// Whether this cipher's key is protected like `other`: both are stored unwrapped, or both are wrapped by the same kind of
+    /// encryption and the same generation of the same key.
     pub(crate) fn protects_like(&self, other: &StoredKey) -> bool {
         let Some(own) = &self.key else { return false };
         let decode = |key: &StoredKey| key.envelope().map(Envelope::decode);

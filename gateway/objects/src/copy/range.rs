@@ -5,7 +5,8 @@
 //!   range          | cut |  linked   |  linked   | cut |
 //! ```
 //!
-//! The cut pieces are sealed anew. Unless the source has kept the range's digests, it is read for them meanwhile.
+//! Whole chunks are linked: the copy shares their bytes on disk. The cut pieces at either end are read and encrypted again. If
+//! the source has no stored digests for the range, the range is read at the same time to compute them.
 
 use super::digests::known_digests;
 use super::{LinkSource, UNREADABLE, copy_failure, lack_of_chunks};
@@ -23,7 +24,7 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// How many short chunks a copy may inherit, beyond what its size allows.
+/// How many chunks `is_fragmented` disregards, so that a few short chunks do not force a full copy.
 const SHORT_CHUNKS_MAX: u64 = 32;
 
 /// What to copy.
@@ -42,7 +43,8 @@ struct WholeChunks {
 }
 
 impl ObjectHandle<'_> {
-    /// Whether a copy with these labels can link any of the source's chunks, if it gets their data key.
+    /// Returns the source's chunk list if a copy with these labels could link to any of the chunks, or else the reason why not.
+    /// Assumes that the copy may share the source's data key.
     #[boxed]
     pub(crate) async fn link_source(
         &self,
@@ -56,11 +58,13 @@ impl ObjectHandle<'_> {
         if let Some(reason) = lack_of_chunks(head) {
             return Ok(Err(reason));
         }
+
         let list = match coordinator.body_list(&head.body).await {
             Ok(list) if head.body.plain_size(&list.chunks) == Some(head.size) => list,
             Ok(_) | Err(ReadError::Corrupt(_)) => return Ok(Err(UNREADABLE)),
             Err(error) => return Err(error.into()),
         };
+
         let (class, mut reason) = (labels::storage_class(labels), MoveReason::Small);
         for chunk in &list.chunks {
             match coordinator.check_link(chunk, class) {
@@ -81,6 +85,7 @@ impl ObjectHandle<'_> {
     ) -> Result<WrittenBody, OperationError> {
         self.check_restored(&source.version.head).await?;
         self.actor.on_accepted();
+
         let range = SourceRange {
             object: source,
             bytes: range,
@@ -112,7 +117,8 @@ impl ObjectHandle<'_> {
         Ok(written)
     }
 
-    /// The inner error says why all bytes have to move after all.
+    /// Copies a range by linking to the whole chunks in it. The inner error gives the reason if all bytes have to be copied after
+    /// all.
     async fn link_range(
         &self,
         body_options: &BodyOptions<'_>,
@@ -126,6 +132,7 @@ impl ObjectHandle<'_> {
         if is_fragmented(chunks) {
             return Ok(Err(MoveReason::Small));
         }
+
         let to = CopyDestination {
             owner: self.chunk_owner(body_options.owner)?,
             class: labels::storage_class(body_options.labels).map(str::to_owned),
@@ -144,6 +151,7 @@ impl ObjectHandle<'_> {
                 }
             }
         };
+
         let copied = try_join4(
             self.seal_cut(source, range.bytes.start..whole.bytes.start, &to),
             linking,
@@ -161,7 +169,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Stores the piece of a chunk that a range holds. It may be empty.
+    /// Copies the partial chunk at one end of a range, by reading it and encrypting it again. `piece` may be empty.
     #[boxed]
     async fn seal_cut(
         &self,
@@ -230,7 +238,7 @@ impl SourceRange<'_> {
 }
 
 impl WholeChunks {
-    /// `None` if there are none. The chunks must be sealed.
+    /// Finds the chunks that lie wholly within `range`, or `None` if there are none. The chunks must be encrypted.
     fn within(chunks: &[ChunkRef], range: &Range<u64>) -> Option<Self> {
         let (mut found, mut end) = (None::<Self>, 0);
         for (position, chunk) in chunks.iter().enumerate() {

@@ -13,7 +13,8 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Stores the body of a version of `from` for this key. The version must have been found with its body. SSE-C needs no key.
+    /// Copies the body of `source`, a version of the key `from`, for use under this key. `source` must have been found with
+    /// `wants_body` set. An SSE-C object is copied without the customer's key.
     ///
     /// Commit the result with [`Self::commit_owned`].
     pub(crate) async fn duplicate_version(
@@ -26,6 +27,7 @@ impl ObjectHandle<'_> {
             Some(key) => Some(self.wrap_anew(key).await?),
             None => None,
         };
+
         let (reason, size) = (lack_of_chunks(&source.head), source.head.size);
         let has_no_chunks = source.head.body.named_chunks().len() == 0;
         let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
@@ -47,6 +49,7 @@ impl ObjectHandle<'_> {
         if let Some(reason) = reason {
             metrics::copy_moved(reason, size);
         }
+
         if let Some(StoredKey::Wrapped(envelope)) = key
             && let Some(body) = object.head.body.rewrapped(envelope)
         {
@@ -56,7 +59,7 @@ impl ObjectHandle<'_> {
         Ok((object, chunks))
     }
 
-    /// The sender of a replica may be waiting for this copy, with a time limit.
+    /// Copies a body without the rate limit for background work, because a replicating site may be waiting for it with a timeout.
     async fn stage_unpaced(
         &self,
         from: ObjectHandle<'_>,
@@ -67,7 +70,7 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    /// For a body whose sealed chunks are in the cluster.
+    /// Copies a body by linking to its encrypted chunks in the cluster. Falls back to copying bytes if the chunks cannot be read.
     async fn stage_links(
         &self,
         from: ObjectHandle<'_>,

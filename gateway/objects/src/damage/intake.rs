@@ -1,4 +1,5 @@
-//! The job that every process runs: it checks the process's suspicions, and looks after the records that only it knows.
+//! The damage job that every process runs. It checks the versions that this process suspects of damage, and retries the records
+//! that it could not store yet.
 
 use super::judge::Verdict;
 use super::record::DamageRecord;
@@ -14,11 +15,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A suspicion is stored once its check has taken this long. A quicker check saves two writes.
+/// A suspicion is written to the log only if its check takes longer than this. A quicker check thus saves two writes.
 const STORE_AFTER: Duration = Duration::from_secs(1);
-/// A check that takes longer is left to the shared job, so that other suspicions get their turn.
+/// A check that takes longer than this is left to the cluster-wide job, so that other suspicions get their turn.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a batch. It bounds the cost of a flood, and of a client that retries a lost object.
+/// The pause after each batch. It limits the load from a flood of suspicions, or from a client that keeps retrying a lost object.
 const PAUSE: Duration = Duration::from_millis(200);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
@@ -81,12 +82,13 @@ impl DamageLog {
                 }
             }
         };
+
         match verdict {
             Ok(Verdict::Unsure(reason)) => {
                 record.reason = reason;
                 self.put_unless_known(&name, &record).await
             }
-            // A scan also reports a body that it has found intact again.
+            // A tier's scan also reports lost bodies that have reappeared, so check the existing record again.
             Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
                 match self.apply(&name, record, known).await? {
                     Some(open) => self.recheck(&open.name(), keys, true).await.map(drop),
@@ -98,7 +100,7 @@ impl DamageLog {
         }
     }
 
-    /// A suspicion that is raised again keeps its date, and how far its check has got.
+    /// Stores a record unless it exists already, so that a repeated suspicion keeps its date and the progress of its check.
     async fn put_unless_known(
         &self,
         name: &str,
@@ -110,7 +112,7 @@ impl DamageLog {
         }
     }
 
-    /// Checks the records in memory. That also stores them, once the cluster can.
+    /// Keeps rechecking the records that exist only in this process's memory. Each check also tries to store its record.
     async fn recheck_unsaved(&self) {
         let mut after: Option<String> = None;
         loop {

@@ -1,6 +1,7 @@
-//! Checks the version of a record, and brings the log in line with the result.
+//! Checks whether the version in a damage record can be read, and updates the log with the result.
 //!
-//! A version is lost only if every holder has answered or was given up. Any other failure changes nothing.
+//! A version counts as lost only if every disk that should hold it has answered or has been written off. Any other failure
+//! changes nothing.
 
 use super::DamageLog;
 use super::record::{Cause, DamageRecord};
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For how long one check starts new reads. The next one goes on from there.
+/// How long one check keeps starting new reads. The next check continues where it stopped.
 const READ_BUDGET: Duration = Duration::from_secs(2);
 
 /// What a check has found.
@@ -30,25 +31,25 @@ pub(super) enum Verdict {
     Ended,
     /// The version is lost, for this cause and reason.
     Lost(Cause, String),
-    /// A record of its loss exists, so nothing was read.
+    /// The log already records this loss, so nothing was read.
     Known(Cause),
-    /// All that was read is intact, and more is left.
+    /// Everything read so far is intact, but there is more to read.
     Unfinished,
     /// The version exists, and nothing was read.
     Skipped,
-    /// Why the check could not tell.
+    /// The check was inconclusive, for this reason.
     Unsure(String),
 }
 
-/// The buckets, as they were last listed. Storage nodes know only their ids.
+/// A cache of bucket names by id. Storage nodes know only the id when they report damage.
 #[derive(Default)]
 pub(super) struct BucketNames {
     by_id: BTreeMap<BucketId, BucketName>,
-    /// When that listing began.
+    /// When the listing that filled the cache began.
     listed: Option<Instant>,
 }
 
-/// The version of a record.
+/// The version that a damage record refers to.
 struct Found {
     bucket: Arc<Bucket>,
     head: Box<ObjectHead>,
@@ -58,13 +59,14 @@ struct Found {
 
 /// A record after its check.
 pub(super) struct Rechecked {
-    /// `None`: it has ended.
+    /// The updated record, or `None` if it is no longer in the log.
     pub(super) record: Option<DamageRecord>,
     pub(super) is_unfinished: bool,
 }
 
 impl DamageLog {
-    /// Checks a record again. Without `may_read_tier`, a tiered body is not read, because its owner pays for each request.
+    /// Checks a record again. A body in a tier is read only if `may_read_tier` is set, because the remote store charges for
+    /// requests.
     #[boxed]
     pub(super) async fn recheck(
         &self,
@@ -86,7 +88,7 @@ impl DamageLog {
         })
     }
 
-    /// Checks the version, and adds to the record what it learns about it.
+    /// Checks whether the record's version can be read, and fills in the record's details along the way.
     #[boxed]
     pub(super) async fn judge(
         &self,
@@ -99,6 +101,7 @@ impl DamageLog {
             Ok(None) => return Verdict::Ended,
             Err(error) => return Verdict::Unsure(error.to_string()),
         };
+
         let body_cause = Cause::of_body(&found.head);
         let it = &record.suspicion;
         let is_about_disks = it.chunk.is_some()
@@ -107,12 +110,13 @@ impl DamageLog {
                 FoundBy::Rebuild | FoundBy::Scrub | FoundBy::Sweep
             );
         if record.cause == Cause::Suspected && body_cause != Cause::Body && is_about_disks {
-            // The disks hold at most a restored copy, and readers fall back to the tier.
+            // The body is in a tier. The disks hold at most a temporary copy, and readers fall back to the tier.
             return Verdict::Ended;
         }
         if record.cause == Cause::Suspected && self.is_recorded(record, &body_cause).await {
             return Verdict::Known(body_cause);
         }
+
         let needs_key_first = match record.cause {
             Cause::Suspected => record.suspicion.chunk.is_none(),
             Cause::Key(_) => true,
@@ -124,6 +128,7 @@ impl DamageLog {
         if matches!(record.cause, Cause::Tier(_)) && record.cause == body_cause && !may_read_tier {
             return Verdict::Skipped;
         }
+
         let verdict = match self.judge_body(record, &found, keys).await {
             Ok(verdict) => verdict,
             Err(CheckError {
@@ -135,12 +140,13 @@ impl DamageLog {
             }
             Err(failure) => Verdict::Unsure(failure.error.to_string()),
         };
+
         if matches!(verdict, Verdict::Lost(Cause::Body, _))
             && record.cause != Cause::Body
             && record.suspicion.disks.is_empty()
             && let Some(layout) = self.coordinator().layout()
         {
-            // A reader does not know who held the chunk before.
+            // A failed read cannot tell which disks used to hold the chunk, so name all disks that are out.
             let disks = layout.disks.iter();
             let out = disks.filter(|disk| disk.standing == DiskStanding::Out);
             record.add_disks(out.map(|disk| disk.id));
@@ -148,7 +154,8 @@ impl DamageLog {
         verdict
     }
 
-    /// Reads the manifest again. `None`: the version is gone, or its bucket.
+    /// Reads the current manifest of the record's version, and updates the record from it. Returns `None` if the version or its
+    /// bucket is gone.
     async fn find(&self, record: &mut DamageRecord) -> Result<Option<Found>, CatalogError> {
         let Some(bucket) = self.bucket_of(record).await? else {
             return Ok(None);
@@ -158,14 +165,16 @@ impl DamageLog {
         let (Some(version), Some(head)) = (state.versions().newest, state.head.clone()) else {
             return Ok(None);
         };
+
         let (key, original_id) = (record.suspicion.key.clone(), state.original_id());
         record.suspicion.version = SuspectedVersion::Id(version.id);
         bucket.name.as_str().clone_into(&mut record.bucket);
         (VersionId::of(version, original_id).as_str()).clone_into(&mut record.version_id);
         record.remotes = remotes_of(&bucket, &head);
+
         let read = match record.progress {
             Some((owner, read)) if owner == head.owner => read,
-            // A rewrite has given the version other chunks.
+            // A rewrite has replaced the version's chunks, so the check starts over.
             Some(_) => {
                 record.suspicion.chunk = None;
                 0
@@ -173,6 +182,7 @@ impl DamageLog {
             None => 0,
         };
         record.progress = Some((head.owner, read));
+
         Ok(Some(Found {
             row: RowKey::object(bucket.reference.id, key.clone()),
             to_check: VersionToCheck {
@@ -199,7 +209,8 @@ impl DamageLog {
         Ok(bucket.filter(|bucket| bucket.reference.id == id))
     }
 
-    /// Only a listing that began after the call may conclude that the bucket is gone. Those who wait share one.
+    /// Looks up a bucket's name. Returns `None` only if a listing that began after this call lacks the bucket. Concurrent callers
+    /// share one listing.
     async fn bucket_name(&self, id: BucketId) -> Result<Option<BucketName>, CatalogError> {
         let asked = Instant::now();
         let mut known = self.local().buckets.lock().await;
@@ -233,7 +244,8 @@ impl DamageLog {
         }
     }
 
-    /// Whether the version has a record with this cause, open or accepted. If the log cannot be read, the version is checked.
+    /// Whether the log has an open or accepted record of this version with this cause. Returns `false` if the log cannot be read,
+    /// so that the version gets checked.
     async fn is_recorded(&self, record: &DamageRecord, cause: &Cause) -> bool {
         let lost = DamageRecord {
             cause: cause.clone(),
@@ -249,7 +261,7 @@ impl DamageLog {
         }
     }
 
-    /// Reads the chunk that has failed, and then whatever else has to pass before the record may end.
+    /// Checks the body: first the chunk that failed, and then whatever else must be readable before the record can be closed.
     async fn judge_body(
         &self,
         record: &mut DamageRecord,
@@ -262,6 +274,7 @@ impl DamageLog {
             let id = found.to_check.version.id;
             coordinator.check_inline(bucket, &found.row, id).await?;
         }
+
         let checker = |depth| VersionChecker {
             coordinator,
             keys,
@@ -277,6 +290,7 @@ impl DamageLog {
             _ if is_inline => depths.push(Depth::Local),
             _ => depths.push(Depth::Full),
         }
+
         for depth in depths {
             let outcome = checker(depth).check(&found.to_check).await?;
             if let Some(verdict) = body_verdict(record, &found.head, outcome) {
@@ -286,7 +300,7 @@ impl DamageLog {
         Ok(Verdict::Ended)
     }
 
-    /// Stores a verdict about the record that was found under `name`. Returns the record, unless it has ended.
+    /// Applies a verdict to the record stored under `name`. Returns the updated record, or `None` if it was closed.
     #[boxed]
     pub(super) async fn apply(
         &self,
@@ -303,6 +317,7 @@ impl DamageLog {
             Verdict::Unsure(why) if record.cause == Cause::Suspected => record.reason = why,
             Verdict::Unsure(_) | Verdict::Unfinished | Verdict::Skipped => {}
         }
+
         let is_in_accepted = record.accepted_name().is_some_and(|it| it == name);
         if !is_in_accepted && self.is_accepted(&record).await {
             return self.remove(name).await.map(|()| None);
@@ -311,12 +326,13 @@ impl DamageLog {
         if !is_judged || is_in_accepted || new_name == name {
             return self.put(name, &record).await.map(|()| Some(record));
         }
+
         match self.get(&new_name).await {
             Ok(Some(mut known)) => {
                 known.add_disks(record.suspicion.disks);
                 record = known;
             }
-            // That record has just ended, or cannot be read. So nothing vouches for the loss.
+            // The verdict relied on a record that has just been closed or cannot be read. So the loss is only a suspicion again.
             _ if is_only_known => {
                 record.cause = Cause::Suspected;
                 return self.put(name, &record).await.map(|()| Some(record));
@@ -331,7 +347,7 @@ impl DamageLog {
     }
 }
 
-/// `None` if nothing speaks against the key.
+/// Checks that the version's data key can be unwrapped. Returns `None` if no problem was found.
 async fn judge_key(
     record: &DamageRecord,
     head: &ObjectHead,
@@ -339,14 +355,15 @@ async fn judge_key(
 ) -> Option<Verdict> {
     let encoded = head.body.envelope()?;
     let opened = match Envelope::decode(encoded) {
-        // `verify` passes on a node without the key's source, which must not end a record.
+        // To close a record of a missing key, really unwrap the data key. `verify` is not enough: it also succeeds on a node that
+        // has no access to the key store.
         Ok(envelope) if matches!(record.cause, Cause::Key(_)) => keys.open(&envelope).await,
         _ => keys.verify(encoded).await,
     };
     key_verdict(record, head, opened.err()?)
 }
 
-/// `None`: what was checked is intact.
+/// Turns the outcome of a check into a verdict. Returns `None` if everything that was checked is intact.
 fn body_verdict(
     record: &mut DamageRecord,
     head: &ObjectHead,
@@ -375,7 +392,7 @@ fn body_verdict(
     }
 }
 
-/// `None` if the error says nothing about this record.
+/// Turns a KMS error into a verdict. Returns `None` if the error says nothing about this record.
 fn key_verdict(record: &DamageRecord, head: &ObjectHead, error: KmsError) -> Option<Verdict> {
     let envelope = head
         .body
@@ -393,7 +410,7 @@ fn key_verdict(record: &DamageRecord, head: &ObjectHead, error: KmsError) -> Opt
     }
 }
 
-/// The reason of a version whose parity is wrong.
+/// The text that reports a chunk with wrong parity.
 pub(crate) fn wrong_parity(chunk: ChunkId) -> String {
     format!("the parity of chunk {chunk} does not decode to its data")
 }

@@ -1,7 +1,8 @@
 //! The damage log: versions that cannot be read, from the first suspicion until they are repaired, deleted or accepted as lost.
 //!
-//! Anybody [suspects](ringfort_coordinator::Coordinator::suspect_damage) a version. Only a check that has read its manifest again
-//! records a loss, and only a check or an operator ends a record. Nothing is deleted or repaired because of a record.
+//! Any component may [suspect](ringfort_coordinator::Coordinator::suspect_damage) a version. A loss is recorded only by a check
+//! that has read the version's manifest again. Only a check or an operator closes a record. A record never causes a deletion or a
+//! repair.
 
 mod intake;
 mod judge;
@@ -29,7 +30,7 @@ const AT_ONCE: usize = 16;
 /// How often versions and records are checked.
 #[derive(Clone, Copy, Debug)]
 pub struct VerificationPace {
-    /// How often a pass over all versions begins. Zero: never.
+    /// How often a pass over all versions begins. Zero disables these passes.
     pub period: Duration,
     /// How often open records are checked again.
     pub recheck_every: Duration,
@@ -47,27 +48,27 @@ impl Default for VerificationPace {
     }
 }
 
-/// The damage log, as one process uses it. Cheap to clone.
+/// One process's handle on the damage log. Cheap to clone.
 #[derive(Clone)]
 pub struct DamageLog {
     objects: Objects,
     pace: VerificationPace,
 }
 
-/// What one process knows beyond the stored log.
+/// The state of the damage log that exists only in this process's memory.
 #[derive(Default)]
 pub(crate) struct LocalState {
     /// The records that the cluster has not stored, by name.
     unsaved: Mutex<BTreeMap<String, DamageRecord>>,
-    /// How many new records this process has written into the reserve of full disks.
+    /// How many new records this process has written into the reserved space of full disks.
     in_reserve: AtomicUsize,
-    /// Whether suspicions have left their queue, and are not in the log yet.
+    /// Whether a batch of suspicions has been taken from the queue and is not in the log yet.
     is_taking_in: AtomicBool,
     buckets: tokio::sync::Mutex<judge::BucketNames>,
 }
 
 impl DamageLog {
-    /// The log of these objects' cluster.
+    /// Returns a handle on the damage log of the cluster that `objects` belongs to.
     #[must_use]
     pub fn new(objects: Objects, pace: VerificationPace) -> Self {
         Self { objects, pace }
@@ -81,7 +82,7 @@ impl DamageLog {
         self.objects.coordinator()
     }
 
-    /// For one batch of checks, which then asks for each generation of a key once.
+    /// Returns a key verifier for one batch of checks. It asks the KMS only once for each generation of a key.
     fn keys(&self) -> EnvelopeVerifier {
         self.objects.catalog.kms().verifier()
     }

@@ -16,9 +16,9 @@ const NAMES_PER_PAGE: usize = 1_000;
 const RECORDS_PER_PAGE: usize = 64;
 const EXAMPLES: usize = 3;
 const GROUPS_MAX: usize = 32;
-/// How long a summary waits for the suspicions of its process, so that it shows what the last request has met.
+/// How long a summary waits for this process's pending suspicions, so that it includes damage that a request has just found.
 const INTAKE_WAIT: Duration = Duration::from_millis(1_500);
-/// A status must not wait for a partition without a quorum.
+/// The time limit for reading a summary. The cluster's status must not hang if the log's partition has no quorum.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The records with one cause.
@@ -33,7 +33,8 @@ struct Folder {
 type Selection = Vec<(String, DamageRecord)>;
 
 impl DamageLog {
-    /// The open records by cause, and how far the verification has got. If the log cannot be read, it has what this process knows.
+    /// Summarises the open records by cause, and the progress of verification. If the log cannot be read, the summary covers only
+    /// the records in this process's memory.
     #[boxed]
     pub async fn summary(&self) -> DamageState {
         self.await_intake(INTAKE_WAIT).await;
@@ -58,7 +59,8 @@ impl DamageLog {
     }
 
     async fn read_summary(&self) -> Result<DamageState, CatalogError> {
-        // In this order: what a pass has found is in the log before the pass ends.
+        // Read the progress before the records. A pass logs its findings before it ends, so a finished pass never appears without
+        // them.
         let verification = self.verification().await?;
         let (groups, (accepted, _)) =
             tokio::try_join!(self.groups(), self.names(ACCEPTED, None, 1))?;
@@ -71,7 +73,7 @@ impl DamageLog {
         })
     }
 
-    /// Counts at most one page of each cause.
+    /// Groups the open records by cause. Counts at most one page of records for each cause.
     async fn groups(&self) -> Result<Vec<DamageGroup>, CatalogError> {
         let (mut folders, mut after) = (BTreeMap::new(), None::<String>);
         while folders.len() < GROUPS_MAX {
@@ -86,6 +88,7 @@ impl DamageLog {
                 *last = format!("{}/~", folder_of(last));
             }
         }
+
         let reads = folders
             .values()
             .map(|folder| self.read_all(&folder.examples));
@@ -111,7 +114,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Checks a page of records now, and returns those that remain. While a large version is being read, it returns the same cursor.
+    /// Checks a page of records now, and returns those that remain. If a large version needs more time, the returned cursor
+    /// points at the same page again.
     ///
     /// # Errors
     /// As [`Self::list`], and if the log cannot be written.
@@ -137,7 +141,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Accepts a page of losses, and tells `accepted` of each. A suspicion is no loss yet.
+    /// Marks a page of lost versions as accepted, and calls `accepted` for each. Versions that are only suspected cannot be
+    /// accepted.
     ///
     /// # Errors
     /// As [`Self::check`].
@@ -153,10 +158,10 @@ impl DamageLog {
         }
         let (selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
         let moves = selected.iter().map(|(name, record)| async move {
-            // In this order, a check that raises the loss again finds it accepted.
+            // Store the accepted record before removing the open one, so that a concurrent check cannot reopen the loss.
             if let Some(accepted_name) = record.accepted_name() {
                 let stored = self.put(&accepted_name, record).await;
-                // An acceptance that has failed must not take effect later, without its audit entry.
+                // If storing fails, drop the copy in memory too. Otherwise it would be stored later, without an audit entry.
                 stored.inspect_err(|_| drop(self.local().unsaved.lock().remove(&accepted_name)))?;
             }
             let version = record.describe();
@@ -168,7 +173,7 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// The next records that match, and a page with the cursor after them.
+    /// Returns the next records that match the query, and an empty page that holds the cursor after them.
     async fn select(
         &self,
         prefix: &str,
@@ -186,6 +191,7 @@ impl DamageLog {
                 key_part(bucket.reference.id, key.as_deref())
             }
         };
+
         let after = query.cursor.as_deref();
         match after {
             None => self.await_intake(INTAKE_WAIT).await,
@@ -196,6 +202,7 @@ impl DamageLog {
                 );
             }
         }
+
         let listed = if part.is_empty() {
             limit
         } else {
@@ -208,6 +215,7 @@ impl DamageLog {
             names.truncate(limit);
             next = names.last().cloned();
         }
+
         let mut selected = self.read_all(&names).await?;
         selected.retain(|(_, it)| {
             query
@@ -223,7 +231,7 @@ impl DamageLog {
         Ok((selected, page))
     }
 
-    /// Those that still exist.
+    /// Reads the named records, and skips those that no longer exist.
     async fn read_all(&self, names: &[String]) -> Result<Selection, CatalogError> {
         let reads = names.iter().map(|name| self.get(name));
         let records = try_join_all(Vec::from_iter(reads)).await?;
@@ -242,7 +250,8 @@ fn count(folders: &mut BTreeMap<String, Folder>, names: Vec<String>) {
     }
 }
 
-/// If all examples have just ended, so has a small group. The rest of a larger one counts as suspected until the next summary.
+/// Summarises the records with one cause. If all sampled records have just been closed, the cause is unknown, so any remaining
+/// records are reported as suspected until the next summary.
 fn group<'a>(
     folder: &Folder,
     examples: impl Iterator<Item = &'a DamageRecord>,
@@ -255,6 +264,7 @@ fn group<'a>(
             ..DamageGroup::default()
         });
     };
+
     let union = |lists: Vec<&Vec<String>>| {
         let all: BTreeSet<_> = lists.into_iter().flatten().cloned().collect();
         Vec::from_iter(all)

@@ -18,10 +18,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const LEASE: Duration = Duration::from_secs(20);
-/// About how many lost bodies a pass asks tiers for, as long as none of them has come back.
+/// Roughly how many lost bodies one pass tries to read from tiers, unless one of them turns out to be readable again.
 const TIER_READS_PER_PASS: u64 = 8;
 
-/// What a pass goes over.
+/// The set of things that a pass checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Task {
     Suspicions,
@@ -48,11 +48,11 @@ impl Task {
     }
 }
 
-/// At `damage/pass/TASK`.
+/// The progress of one task, stored at `damage/pass/TASK`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TaskRecord {
     lease: Lease,
-    /// Whether suspicions were dropped since the last pass began.
+    /// Whether a new pass is needed because a queue of suspicions has overflowed since the last pass began.
     is_requested: bool,
     running: Option<Pass>,
     finished: Option<Pass>,
@@ -69,7 +69,7 @@ struct Pass {
     position: Position,
     records: u64,
     versions: u64,
-    /// Why it waits.
+    /// The error that currently holds the pass up.
     error: Option<String>,
 }
 
@@ -82,7 +82,8 @@ enum Position {
 }
 
 impl TaskRecord {
-    /// A recovery may lose bodies, and a date in the future is no evidence. Both call for a new pass.
+    /// Whether a pass should run now. Besides its regular period, a pass is due after `unsafe-recover` (a new era), which may
+    /// lose bodies. It is also due if the last pass is dated in the future, because its real age is then unknown.
     fn is_due(&self, period_ms: u64, now_ms: u64, era: Era) -> bool {
         let is_recent = |last: &Pass| {
             let earliest_ms = (last.began_ms).saturating_sub(period_ms.min(CLOCK_TOLERANCE_MS));
@@ -136,9 +137,10 @@ impl DamageLog {
         })
     }
 
-    /// Checks some of about `total` records again. Returns whether a check has more to read.
+    /// Rechecks the named records, which are a batch out of about `total`. Returns whether any check has more to read.
     ///
-    /// Tiers are asked for a random few. If a record ends, the others probably do too, so then they are all asked for.
+    /// Only a random sample of the bodies in tiers is read. If any record is closed, the others are probably readable too, so the
+    /// batch is then checked again in full.
     pub(super) async fn recheck_all(
         &self,
         names: &[String],
@@ -171,7 +173,7 @@ impl DamageLog {
 
     fn period_ms(&self, task: Task) -> u64 {
         let period = match task {
-            // A little less than the time between listings, so that each finds it due.
+            // Slightly less than the scheduler's polling interval, so that the task is due at every poll.
             Task::Suspicions | Task::Losses => self.pace.recheck_every * 3 / 4,
             Task::Versions => self.pace.period,
         };
@@ -224,6 +226,7 @@ impl SharedJob for Passes {
         if !record.is_due(log.period_ms(task), now_ms, era) {
             return Ok(Step::Done);
         }
+
         record.is_requested &= record.running.is_some();
         let mut pass = record.running.take().unwrap_or(Pass {
             began_ms: now_ms,
@@ -239,6 +242,7 @@ impl SharedJob for Passes {
             task,
             records_before: record.finished.as_ref().map_or(0, |last| last.records),
         };
+
         record.running = Some(pass.clone());
         let record = register.with_value(record);
         log.objects
@@ -250,7 +254,7 @@ impl SharedJob for Passes {
 struct PassSteps<'a> {
     log: &'a DamageLog,
     task: Task,
-    /// How many records the last pass has met.
+    /// How many records the previous pass checked.
     records_before: u64,
 }
 
@@ -285,7 +289,7 @@ impl BucketPass for PassSteps<'_> {
     }
 }
 
-/// Each step also returns how much it has checked.
+/// Each of these steps also returns how many items it checked, which sets the pause before the next step.
 impl PassSteps<'_> {
     #[boxed]
     async fn recheck_page(
@@ -331,15 +335,17 @@ impl PassSteps<'_> {
                 it.bucket, it.reason
             ));
         }
+
         pass.versions += page.report.versions;
         report::progress(pass.versions, None, "versions");
         if page.next.is_none() {
-            // What the last page has found must be in the log before the pass counts as evidence.
+            // Wait until the last page's findings are in the log, because a finished pass is taken to mean that the log is
+            // complete.
             log.await_intake(LEASE).await;
             return Ok((Step::Done, 0));
         }
         pass.position = Position::Versions(page.next);
-        // Each chunk counts as one byte.
+        // This kind of check counts one byte per chunk, so `bytes_read` is the number of chunks.
         Ok((Step::More, page.report.versions.max(page.report.bytes_read)))
     }
 }

@@ -1,4 +1,5 @@
-//! How readers report what they meet, and learn what is known. The coordinator reports the chunks and inline bodies that a GET fails to read.
+//! Lets readers report damage and look up known damage. Unreadable chunks and inline bodies need no report here, because the
+//! coordinator reports them itself.
 
 use super::record::{Cause, DamageRecord};
 use super::{DamageLog, VerificationPace};
@@ -17,9 +18,9 @@ use ringfort_wire::task::boxed;
 /// What the log says about a version's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoggedDamage {
-    /// An operator has accepted its loss.
+    /// An operator has accepted that the body is lost.
     Accepted,
-    /// It is lost, or suspected.
+    /// The body is lost, or suspected to be.
     Open(DamageCause),
 }
 
@@ -42,7 +43,8 @@ impl Objects {
             cause: Cause::of_body(head),
             ..suspected.clone()
         };
-        // In the order in which a record moves, so that none is missed.
+
+        // A record moves from suspected to lost to accepted. Look in that order, so that a record is not missed while it moves.
         let mut logged = None;
         for name in [suspected.name(), lost.name()] {
             let open = log.get(&name).await?;
@@ -60,7 +62,7 @@ impl Objects {
 }
 
 impl ObjectHandle<'_> {
-    /// Reports the version if this failure to read it is no mere outage.
+    /// Reports the version to the damage log if the error points to damage, as opposed to an outage.
     pub(crate) fn note_failure(&self, head: &ObjectHead, error: &OperationError) {
         if matches!(
             error,
@@ -71,7 +73,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Reports the version if its body turns out to be missing or damaged.
+    /// Wraps `body` so that the version is reported to the damage log if the stream finds it missing or damaged.
     pub(crate) fn watched(&self, head: &ObjectHead, body: BodyStream) -> BodyStream {
         let (coordinator, suspicion) = (self.coordinator().clone(), self.suspicion(head));
         Box::pin(body.inspect_err(move |error| {

@@ -6,8 +6,8 @@
 //! damage/accepted/CAUSE-SUBJECT/BUCKET/KEY-VERSION
 //! ```
 //!
-//! The bucket is its id, and the other capitals but the cause are digests. So a listing counts the records of each cause, and
-//! finds those of a key, without reading any.
+//! BUCKET is the bucket's id, and KEY, DETAIL, SUBJECT and VERSION are digests. So a listing of names is enough to count the
+//! records of each cause, or to find those of one key.
 
 use ringfort_admin_api::damage::{DamageCause, DamagedVersion};
 use ringfort_ring::id::DiskId;
@@ -24,7 +24,7 @@ pub(super) const ACCEPTED: &str = "damage/accepted/";
 /// A version that is lost, or may be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DamageRecord {
-    /// Once a check has found the version, this names it by its id.
+    /// The report that led to this record. Once a check has found the version, the report names it by its id.
     pub(super) suspicion: Suspicion,
     pub(super) cause: Cause,
     /// What the last check has found.
@@ -33,24 +33,24 @@ pub(super) struct DamageRecord {
     /// The bucket's name and the version's id, as clients know them. Empty until a check has found the version.
     pub(super) bucket: String,
     pub(super) version_id: String,
-    /// The destinations that have received it.
+    /// The replication destinations that have a copy of the version.
     pub(super) remotes: Vec<String>,
-    /// The body that the last check saw, and how many of its first chunks have been read.
+    /// How far the check has got: the owner that identifies the body, and the number of chunks read so far.
     pub(super) progress: Option<(BodyOwner, u64)>,
 }
 
 #[cfg(test)]
 ringfort_pins::pin!("damage-record", types: [DamageRecord]);
 
-/// Stored by position: add variants only at the end.
+/// Why a version is in the damage log. Variants are stored by index, so add new ones only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Cause {
     Suspected,
     Body,
     Parity,
-    /// With the tier's name.
+    /// The body is lost in the tier with this name.
     Tier(String),
-    /// With `NAME:GENERATION`.
+    /// The encryption key `NAME:GENERATION` is missing.
     Key(String),
 }
 
@@ -85,12 +85,12 @@ impl DamageRecord {
         }
     }
 
-    /// Its name while it is open.
+    /// The name under which the record is stored while it is open.
     pub(super) fn name(&self) -> String {
         let it = &self.suspicion;
         let key = key_part(it.bucket, Some(it.key.as_str()));
         let folder = match &self.cause {
-            // One chunk may be intact, and another of the same version lost.
+            // Each suspected chunk gets its own record, because one chunk of a version may be intact and another lost.
             Cause::Suspected => {
                 let folder = SUSPECTED.trim_end_matches('/');
                 return format!("{folder}{key}{}", digest(&(it.version, it.chunk)));
@@ -103,7 +103,7 @@ impl DamageRecord {
         format!("{LOST}{folder}{key}{}", digest(&it.version))
     }
 
-    /// Its name once it is accepted; `None` for a suspicion.
+    /// The name under which the record is stored once its loss is accepted. Returns `None` for a mere suspicion.
     pub(super) fn accepted_name(&self) -> Option<String> {
         let name = self.name();
         Some(format!("{ACCEPTED}{}", name.strip_prefix(LOST)?))
@@ -136,7 +136,7 @@ impl DamageRecord {
     }
 }
 
-/// The part that the names of all records of a bucket, or of a key, contain.
+/// Returns the substring shared by the names of all records of a bucket, or of one key in it.
 pub(super) fn key_part(bucket: BucketId, key: Option<&str>) -> String {
     match key {
         Some(key) => format!("/{bucket}/{}-", digest(&key)),
@@ -144,7 +144,7 @@ pub(super) fn key_part(bucket: BucketId, key: Option<&str>) -> String {
     }
 }
 
-/// The beginning of a name that all records with the same cause share, without its last slash.
+/// Returns the prefix that a record's name shares with all records of the same cause, such as `damage/open/lost/body`.
 pub(super) fn folder_of(name: &str) -> &str {
     name.rsplitn(3, '/').last().unwrap_or(name)
 }

@@ -1,5 +1,5 @@
-//! Keeps records in the ledger, which full disks accept. A record that the cluster cannot store stays in this process's memory:
-//! below the feature level, or while the ledger has no quorum.
+//! Stores damage records in the catalog's ledger, which can be written even when disks are full. If the cluster's feature level
+//! is too low or the ledger has no quorum, a record stays in this process's memory.
 
 use super::DamageLog;
 use super::record::{DamageRecord, OPEN};
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 /// How many records a process keeps in memory, in at most 20 MB.
 const UNSAVED_MAX: usize = 10_000;
-/// How many records a process adds to full disks. Deletions need their reserve.
+/// The most records that a process writes into the reserved space of full disks. Deletions need that space too.
 const IN_RESERVE_MAX: usize = 1_000;
 
 impl DamageLog {
@@ -32,7 +32,7 @@ impl DamageLog {
         Ok(register.await?.value().cloned())
     }
 
-    /// After an error, this process still knows the record, and tries again later.
+    /// Stores a record. If that fails, the record stays in this process's memory and is stored later.
     #[boxed]
     pub(super) async fn put(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
         let is_kept = {
@@ -64,7 +64,7 @@ impl DamageLog {
         Err(CatalogError::Busy)
     }
 
-    /// Returns `false` if another check of the same version was faster.
+    /// Makes one attempt to store a record. Returns `false` if a concurrent check of the same version wrote first.
     async fn try_write(&self, name: &str, record: &DamageRecord) -> Result<bool, CatalogError> {
         let register = self.objects.catalog.ledger_register(name.to_owned());
         let mut register = register.await?;
@@ -107,7 +107,7 @@ impl DamageLog {
         after: Option<&str>,
         limit: usize,
     ) -> Result<(Vec<String>, bool), CatalogError> {
-        // A record leaves memory only once it is stored, so this order misses none.
+        // List the records in memory first. A record leaves memory only after it is stored, so this order misses none.
         let mut unsaved = self.unsaved_names(prefix, after, limit + 1);
         let (mut names, has_more) = match self.is_durable() {
             true => (self.objects.catalog.ledger_names(prefix, after, limit)).await?,

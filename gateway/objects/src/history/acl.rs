@@ -1,4 +1,4 @@
-//! An object's owner and ACL, as they travel between paired sites. They go apart from its other labels, which carry its lock.
+//! Replicates an object's owner and ACL between paired sites. They are sent separately from the object's tags and lock.
 
 use super::Stamp;
 use crate::ObjectHandle;
@@ -19,16 +19,17 @@ const UNSENT: Extension<()> = Extension::new(ExtensionTag::ACL_UNSENT);
 #[cfg(test)]
 ringfort_pins::pin!("replication-acl", types: [ReplicaAcl], extensions: [STAMP, UNSENT]);
 
-/// An object's owner and ACL. Its layout is sent between clusters.
+/// An object's owner and ACL. This is a wire format between clusters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaAcl {
-    /// `None`: it is private to the bucket's owner.
+    /// The ACL, or `None` if the object is private to the bucket's owner.
     list: Option<AccessList>,
     stamp: Stamp,
 }
 
 impl ReplicaAcl {
-    /// That of an object, unless none was ever set. A replica that came without its ACL must not wipe the original's.
+    /// Returns an object's ACL, or `None` if none was ever set. That way, a copy that arrived without its ACL cannot erase the
+    /// original's.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Option<Self> {
         let acl = Self {
@@ -44,7 +45,8 @@ impl ReplicaAcl {
         extensions.bytes(ExtensionTag::ACL_UNSENT).is_some()
     }
 
-    /// Only the leader sends, so it wins unless the object has seen this change and a later one. Returns whether it has won.
+    /// Gives an object this received ACL, and returns whether that changed anything. Only the leading site sends ACLs, so the
+    /// received one wins unless the object has already seen both it and a later change.
     pub(super) fn apply(&self, extensions: &mut Extensions, bucket_owner: &str) -> bool {
         let mut held = Self::of(extensions).unwrap_or_default();
         if held == *self || held.stamp.follows(&self.stamp) {
@@ -62,7 +64,7 @@ impl ReplicaAcl {
     }
 }
 
-/// Notes a client's change.
+/// Records that a client has changed the ACL, and marks the ACL as not yet sent to the paired site.
 pub(super) fn stamp(extensions: &mut Extensions, site: SiteId, now_ms: u64) {
     let mut stamp = ReplicaAcl::of(extensions).unwrap_or_default().stamp;
     stamp.advance(site, now_ms);
@@ -71,7 +73,7 @@ pub(super) fn stamp(extensions: &mut Extensions, site: SiteId, now_ms: u64) {
 }
 
 impl ObjectHandle<'_> {
-    /// Merges an ACL that the paired site has into a version's, unless that is gone. Safe to repeat and to delay.
+    /// Applies an ACL from the paired site to a version, if the version still exists. A repeated or delayed call does no harm.
     #[boxed]
     pub async fn merge_acl(&self, id: &VersionId, acl: &ReplicaAcl) -> Result<(), OperationError> {
         let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {

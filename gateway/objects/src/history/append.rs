@@ -1,4 +1,4 @@
-//! Decides, on the value that a proposal has found, whether a foreign version becomes the newest.
+//! The mutation that appends a version from another store to a key, provided that the key's history is still as expected.
 
 use super::ForeignVersion;
 use crate::hidden_upload::end_hidden_upload;
@@ -16,20 +16,20 @@ use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::merge::Origin;
 use ringfort_wire::task::boxed;
 
-/// The refusal if the history is not what the caller has read.
+/// The error code for an append whose key has changed since the caller read its history.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
 
 pub(super) struct Append<'a> {
     pub(super) version: &'a ForeignVersion,
     /// `None` for a delete marker.
     pub(super) object: Option<NewObject>,
-    /// Otherwise it gets a new id, as a client's version does.
+    /// Whether the version keeps its id from the other store. If not, it gets a new id like a client's write.
     pub(super) keeps_id: bool,
 }
 
 impl ObjectHandle<'_> {
-    /// Appends a version whose body is stored already and belongs to an open hidden upload, or without `head` a delete marker.
-    /// Returns `false` if it is the newest version already.
+    /// Appends a version whose body is already stored under an open hidden upload. If `head` is `None`, appends a delete marker.
+    /// Returns `false` if the version is the newest one already.
     #[boxed]
     pub async fn append_stored(
         &self,
@@ -49,7 +49,8 @@ impl ObjectHandle<'_> {
         Ok(!matches!(outcome.await?, Proposed::Refused(_)))
     }
 
-    /// Whether the key, in this state, has a version. A recovered cluster may have it under its own id, and not as an original one.
+    /// Whether the key, given its `state`, has a version with this id. Both imported and native ids are tried, because a
+    /// recovered cluster may still have the version under its native id.
     #[boxed]
     pub async fn has_version(
         &self,
@@ -120,7 +121,7 @@ impl Append<'_> {
         self.version.merge.as_ref().map(|it| &it.origin)
     }
 
-    /// Whether an earlier try or a rival has appended this very version.
+    /// Whether an earlier try or a concurrent request has already appended this version.
     fn is_newest_of(&self, state: &KeyState) -> bool {
         self.version.id.names(state)
             && state
@@ -131,7 +132,8 @@ impl Append<'_> {
                 == self.object.as_ref().map(|it| &it.head.etag)
     }
 
-    /// Whether a version of the key has this id, or a client has withdrawn it. The error is the row that tells.
+    /// Whether to reject the version, because the key already has its id or a client has deleted it permanently. Returns `Err`
+    /// with a row that has to be read before this can be decided.
     pub(super) fn is_unwanted(
         &self,
         state: &KeyState,
@@ -150,13 +152,14 @@ impl Append<'_> {
         if merges.inserted.is_none() && state.predecessor().is_none_or(|older| older.id.is_none()) {
             return Ok(false);
         }
+
         let read = |id| {
             let row = round.seen.rows.iter().find(|row| row.id == id);
             let body = BodyNeed::None;
             row.map(|it| it.state.as_ref()).ok_or(RowRead { id, body })
         };
         let aliased = read(Alias::row_for(original_id))?.and_then(KeyState::aliased_version);
-        // An abandoned insertion leaves an alias that leads nowhere.
+        // Check the version's own row too: an abandoned insertion leaves an alias for a version that does not exist.
         match aliased.filter(|version| state.counts_row(*version)) {
             Some(version) => {
                 Ok(read(version)?.and_then(KeyState::original_id) == Some(original_id))
@@ -178,6 +181,7 @@ impl Append<'_> {
         if round.bucket.versioning != Versioning::Unversioned {
             state.record_arrival(version);
         }
+
         let mut body = InlineBody::None;
         state.head = None;
         if let Some(object) = &self.object {
@@ -191,6 +195,7 @@ impl Append<'_> {
             (head.version, head.modified_ms) = (version.id, version.made_ms);
             body = object.inline_body();
         }
+
         Ok(round.push_version(
             state,
             (version, self.original_id(), self.origin()),

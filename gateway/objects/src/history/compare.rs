@@ -15,7 +15,7 @@ use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A page reads no more keys after this long, or once it has this many entries.
+/// A page ends after `PAGE_BUDGET`, or once it has `PAGE_ENTRIES` entries.
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 const PAGE_ENTRIES: usize = 1_000;
 
@@ -30,10 +30,10 @@ pub enum Moment {
     Now,
 }
 
-/// Some keys of a bucket.
+/// The range of keys that a page covers.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRange<'a> {
-    /// What they begin with.
+    /// The prefix of the keys.
     pub prefix: &'a str,
     /// The position that the previous page has returned.
     pub after: Option<&'a str>,
@@ -52,7 +52,7 @@ impl KeyHistory {
 }
 
 impl Objects {
-    /// The differences between two moments among the next keys.
+    /// Returns the next page of keys that differ between two moments.
     #[boxed]
     pub async fn diff_page<'a>(
         &self,
@@ -80,6 +80,7 @@ impl Objects {
             (page.changes.len().max(changed.len()), None)
         };
         page.next = self.walk(bucket, range, visit).await?;
+
         for (history, at_ms) in changed {
             let object = self.object(&System, bucket, &history.key);
             if let Past::Gone(_) = object.past(&history.versions, at_ms).await? {
@@ -89,7 +90,7 @@ impl Objects {
         Ok(page)
     }
 
-    /// The next objects and folders that the bucket showed at a date.
+    /// Returns the next page of objects and folders as they were at `at_ms`.
     #[boxed]
     pub async fn past_page<'a>(
         &self,
@@ -112,13 +113,14 @@ impl Objects {
             }
             (page.objects.len() + page.folders.len(), folder.map(end_of))
         };
+
         page.next = self.walk(bucket, range, visit).await?;
-        // Only a key that goes on after the highest character escapes the end of its folder.
+        // A folder is skipped by jumping to its name plus `char::MAX`. A key that sorts even later would list the folder twice.
         page.folders.dedup();
         Ok(page)
     }
 
-    /// What each snapshot shows and holds among the next keys.
+    /// Counts, for the next page of keys, the space that each snapshot shows and the space that it keeps from being freed.
     #[boxed]
     pub async fn space_page(
         &self,
@@ -146,8 +148,8 @@ impl Objects {
         Ok(page)
     }
 
-    /// Visits keys until the page is full, and returns where the next begins. `visit` returns how many entries the page has, and
-    /// may name a position up to which keys are skipped.
+    /// Visits keys until the page is full, and returns where the next page begins. `visit` returns the number of entries on the
+    /// page so far, and optionally a position to skip to.
     async fn walk(
         &self,
         bucket: &Bucket,
@@ -169,6 +171,7 @@ impl Objects {
                     return Ok(after);
                 }
             }
+
             if !listed.is_truncated || began.elapsed() >= PAGE_BUDGET {
                 return Ok(after.filter(|_| listed.is_truncated));
             }
@@ -222,6 +225,7 @@ fn count_space(history: &KeyHistory, generations: &[Generation], page: &mut Spac
             Some(_) => usage,
             None => UsageInfo::default(),
         };
+
         page.held += held;
         for space in spaces.by_ref().take(sharers.len()) {
             space.shown += usage;

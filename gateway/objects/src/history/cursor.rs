@@ -1,7 +1,7 @@
-//! What a key remembers of its copy in a store that is no Ringfort. Pure.
+//! Tracks what replication has written under a key in a third-party S3 store. No IO.
 //!
-//! Such a store cannot say who has written its current version. An object's own record is not enough: a delete marker has none, and
-//! the object may be deleted for good.
+//! Such a store cannot say who wrote its current version, so the key here has to remember. A record on each object would not be
+//! enough: delete markers have none, and an object may be deleted permanently.
 
 use super::destination_id;
 use ringfort_catalog::Bucket;
@@ -16,38 +16,38 @@ const CURSORS: Extension<Vec<CopyCursor>> = Extension::new(ExtensionTag::COPY_CU
 #[cfg(test)]
 ringfort_pins::pin!("replication-cursors", extensions: [CURSORS]);
 
-/// How far one destination has got with a key.
+/// The progress of replicating one key to one destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyCursor {
     /// Identifies the destination.
     pub destination: u64,
-    /// What the link has left current there; `None` before its first write.
+    /// The version that replication left as the current one at the destination. `None` before the first write.
     pub top: Option<CopyTop>,
     /// Writes whose outcome is unknown, oldest first.
     pub doubtful: Vec<DoubtfulWrite>,
-    /// The position of an unrecorded version whose copy may have got a legal hold from the link.
+    /// The internal id of a version whose copy may have got a legal hold from replication, although its delivery is not recorded.
     pub held: Option<Ballot>,
 }
 
 /// A destination's current version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyTop {
-    /// The position of the version here that it stands for. Nothing up to that one is sent on top of it.
+    /// The internal id of the local version that this corresponds to. That version and older ones are never sent on top of it.
     pub through: Ballot,
-    /// `None` if the destination has no versions.
+    /// The version id at the destination, or `None` if the destination is unversioned.
     pub version_id: Option<String>,
-    /// `None` if the key is deleted there.
+    /// The ETag, or `None` if the key is deleted at the destination.
     pub etag: Option<String>,
-    /// Whether a client has written it, and an operator has accepted that.
+    /// Whether a client of the destination wrote this version, and an operator has accepted that.
     pub is_accepted: bool,
 }
 
-/// A write that may have landed, or may yet.
+/// A write to the destination whose outcome is unknown. It may have been applied, or may still be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DoubtfulWrite {
-    /// Its size, and its ETag unless encryption may change that. `None` for a deletion.
+    /// The object's size, and its ETag unless encryption at the destination may change it. `None` for a deletion.
     pub object: Option<(u64, Option<String>)>,
-    /// When it was sent, by the destination's clock.
+    /// When the write was sent, by the destination's clock.
     pub sent_ms: u64,
 }
 
@@ -64,7 +64,7 @@ impl CopyCursor {
         })
     }
 
-    /// The key's cursors with this one. It forgets the destinations that no rule names any more.
+    /// Encodes this cursor together with the key's other cursors. Drops those of destinations that no rule names any more.
     pub(super) fn encode_with_others(&self, state: &KeyState, bucket: &Bucket) -> Vec<u8> {
         let rules = bucket.settings.replication.iter().flat_map(|it| &it.rules);
         let named: Vec<u64> = rules.map(|it| destination_id(&it.destination)).collect();

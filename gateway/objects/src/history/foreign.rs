@@ -19,46 +19,47 @@ use serde::{Deserialize, Serialize};
 
 const PARTS_MAX: u16 = 10_000;
 const ETAG_BYTES_MAX: usize = 128;
-/// Twice what a PUT may send, because other stores allow more than S3.
+/// The size limit for headers and metadata. It is twice that of a PUT, because other stores allow more than S3.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
-/// An object's or a delete marker's place in its history.
+/// Identifies an object or delete marker from another store, and says where in the key's history it belongs.
 #[derive(Clone, Debug)]
 pub struct ForeignVersion {
-    /// Its id. A null version replaces the key's null version.
+    /// The version's id in the other store. A null version replaces the key's null version.
     pub id: VersionId,
-    /// Its date, in milliseconds since 1970. It does not affect the order.
+    /// The version's date, in milliseconds since 1970. It does not affect the order of versions.
     pub modified_ms: u64,
-    /// The position of the version that must still be the newest; `None`: the key must have no versions.
+    /// The internal id of the version that must still be the key's newest. If `None`, the key must have no versions.
     pub after: Option<Ballot>,
-    /// Set by a Ringfort that merges histories.
+    /// Further details, if the sender is a Ringfort that merges the histories of both sites.
     pub merge: Option<Box<Merge>>,
 }
 
-/// What a Ringfort that merges histories adds to a version's place. Its layout is sent between clusters.
+/// The details needed to merge a replicated version into a key's history. This is a wire format between clusters.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Merge {
-    /// Where the version comes from. The sender is the last site.
+    /// The sites that the version has passed through. The last one is the sender.
     pub origin: Origin,
-    /// Those of its labels.
+    /// The version vectors of the version's tags and legal hold.
     pub stamps: LabelStamps,
-    /// Set if it goes below other versions. The newest version is then no condition.
+    /// Where to insert the version if it is not to become the newest. [`ForeignVersion::after`] is then ignored.
     pub insertion: Option<Insertion>,
-    /// Whether an operator has asked for it, so that it returns even if it was deleted for good.
+    /// Whether to store the version even if it was permanently deleted here. Only an operator can ask for that.
     pub may_return: bool,
-    /// Sent after the rest, and only to the paired site.
+    /// The object's owner and ACL. It is encoded after the other fields, and sent only to the paired site.
     #[serde(skip)]
     pub acl: Option<ReplicaAcl>,
 }
 
-/// A place below the newest version.
+/// The place between two existing versions at which a late version is inserted.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Insertion {
-    /// The position of the version before it.
+    /// The internal id of the next older version, if any.
     pub below: Option<Ballot>,
-    /// That of the version after it.
+    /// The internal id of the next newer version.
     pub above: Ballot,
-    /// The position that must still be the key's last insertion. So a delayed request changes nothing.
+    /// The internal id of the key's last inserted version, as the sender saw it. It must still match, so that a delayed request
+    /// changes nothing.
     pub after: Option<Ballot>,
 }
 
@@ -68,33 +69,33 @@ ringfort_pins::pin!("replication-merge", types: [Merge]);
 /// Everything about an object except its bytes.
 #[derive(Clone, Default)]
 pub struct ForeignObject {
-    /// Its length in bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Its ETag, without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
     /// Whether the ETag says nothing about the bytes, even if it looks like an MD5.
     pub is_etag_opaque: bool,
-    /// How many parts it has; 0 if it comes in one piece.
+    /// The number of parts, or 0 if the object was uploaded in one piece.
     pub part_count: u16,
-    /// Its checksum. Those of its parts are computed.
+    /// The checksum of the whole object. The parts' checksums are computed as they arrive.
     pub checksum: Option<StoredChecksum>,
-    /// Its standard headers and user metadata.
+    /// The standard headers and user metadata.
     pub headers: ObjectHeaders,
-    /// Its storage class, tags and ACL.
+    /// The storage class, tags and ACL.
     pub labels: Extensions,
-    /// Its encryption, unless it is to get the default.
+    /// The encryption to apply, or `None` for the bucket's default.
     pub encryption: Option<ManagedEncryption>,
 }
 
 /// The bytes of a part, or of an object that has no parts.
 pub struct ForeignPart<E> {
-    /// How many there are.
+    /// The size in bytes.
     pub size: u64,
     /// The bytes.
     pub bytes: BoxStream<'static, Result<Bytes, E>>,
 }
 
-/// Why a version was not appended. Only a write with an unknown outcome may have stored it.
+/// Why appending a version failed. The version was not stored, unless the error is a write with an unknown outcome.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError<E> {
     /// The body could not be read.
@@ -103,10 +104,10 @@ pub enum AppendError<E> {
     /// The body is not what was described.
     #[error("{0}")]
     Mismatch(String),
-    /// It can never be stored.
+    /// The version can never be stored, so a retry is pointless.
     #[error("{0}")]
     Invalid(String),
-    /// Read the history again.
+    /// The key's history has changed. The caller should read it again.
     #[error("the key has another newest version by now, or has this version already")]
     Outdated,
     /// The cluster failed or refused.
@@ -129,7 +130,7 @@ impl<E> From<OperationError> for AppendError<E> {
 }
 
 impl ForeignObject {
-    /// Why it cannot be stored.
+    /// Returns the reason why this object cannot be stored, if there is one.
     pub(super) fn defect(&self) -> Option<&'static str> {
         let pairs = self.headers.headers.iter().chain(&self.headers.metadata);
         let header_bytes: usize = pairs.map(|(name, value)| name.len() + value.len()).sum();
@@ -173,7 +174,7 @@ impl ForeignObject {
         }
     }
 
-    /// An ETag of another shape than ours was computed in another way, and proves nothing.
+    /// Whether the parts match the ETag. An ETag that is opaque or not in S3's format cannot be checked, and always passes.
     fn matches_etag(&self, parts: &[BodyDigests]) -> bool {
         const MD5_DIGITS: usize = 32;
         let md5s: Vec<_> = parts.iter().map(|part| part.md5).collect();

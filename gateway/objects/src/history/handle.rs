@@ -1,4 +1,4 @@
-//! Changes the history of a key in a closed bucket.
+//! Changes the history of a key in a bucket that is closed to clients for an import.
 
 use super::append::{Append, OUTDATED};
 use super::transfer::{Transfer, buffer};
@@ -23,8 +23,9 @@ use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 
-/// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one,
-/// or one that finds no memory, belongs to a hidden upload, which costs a second proposal.
+/// A body up to this size is read into memory before it is stored, so garbage collection cannot take its chunks while a slow
+/// source is still sending. If the body is larger or memory is short, a hidden upload protects the chunks instead, at the cost of
+/// a second proposal.
 pub(crate) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.
@@ -50,7 +51,7 @@ impl Actor for Importer {
 pub struct HistoryHandle<'a>(pub(super) ObjectHandle<'a>);
 
 impl Objects {
-    /// The history of a key. It can be changed only while the bucket is closed.
+    /// Returns a handle on a key's history. It can make changes only while the bucket is closed to clients.
     #[must_use]
     pub fn history<'a>(&'a self, bucket: &'a Bucket, key: &'a ObjectKey) -> HistoryHandle<'a> {
         HistoryHandle(self.object(&Importer, bucket, key))
@@ -86,6 +87,7 @@ impl HistoryHandle<'_> {
             ..EncryptionRequest::default()
         };
         let cipher = handle.new_cipher(&encryption, None).await?;
+
         let memory = usize::try_from(object.size)
             .ok()
             .filter(|size| object.part_count == 0 && *size <= BUFFERED_BYTES_MAX)
@@ -97,6 +99,7 @@ impl HistoryHandle<'_> {
         } else {
             handle.open_hidden_upload(&version.id).await?
         };
+
         let transfer = Transfer {
             handle,
             object,
@@ -111,6 +114,7 @@ impl HistoryHandle<'_> {
             handle.while_open(owner, transfer).await?
         };
         drop(memory);
+
         self.commit(
             Append {
                 version,
@@ -122,7 +126,7 @@ impl HistoryHandle<'_> {
         .await
     }
 
-    /// Appends a copy of the object that has the id `of` here, without its lock, and returns its position.
+    /// Appends a copy of this key's version `of`, without its lock. Returns the position of the copy.
     #[boxed]
     pub async fn append_copy(
         &self,
@@ -162,6 +166,7 @@ impl HistoryHandle<'_> {
                 .await
                 .map(drop);
         }
+
         let operation = OperationContext {
             bypasses_governance: true,
             ..handle.coordinator().operation(None)
@@ -170,6 +175,7 @@ impl HistoryHandle<'_> {
             let head = edit.version(position)?.and_then(|state| state.head);
             Ok(edit.remove(position)?.map(|()| head))
         });
+
         if let Edited::Done(removed) = edited.await?
             && let Some(head) = removed.map_err(|held| handle.bucket.refuse_held(held))?
         {
@@ -195,20 +201,23 @@ impl HistoryHandle<'_> {
                 let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
                     return Ok(Ok(()));
                 };
+
                 let before = head.extensions.clone();
                 change(&mut head.extensions);
-                // Setting a label moves it to the end of the list.
+                // Stop if nothing has changed. Ignore the order, because setting a label moves it to the end of the list.
                 if before.len() == head.extensions.len()
                     && before.iter().all(|it| head.extensions.contains(it))
                 {
                     return Ok(Ok(()));
                 }
+
                 if self.0.bucket.lock.is_none() && lock(&head.extensions) != Lock::default() {
                     let message = "Bucket is missing Object Lock Configuration";
                     return Ok(Err(S3Error::invalid_request(message)));
                 }
                 Ok(edit.amend(position, *head)?.map_err(refuse_held))
             });
+
         match edited.await? {
             Edited::Done(result) => Ok(result?),
             Edited::Repeated(_) => Ok(()),
@@ -224,6 +233,7 @@ impl HistoryHandle<'_> {
             .actor
             .check_writable(self.0.bucket)
             .map_err(OperationError::from)?;
+
         let is_locked = |object: &ForeignObject| lock(&object.labels) != Lock::default();
         let needs_versioning = object.is_none() || version.id != VersionId::Null;
         let defect = if self.0.key.as_str().contains('\0') {

@@ -1,7 +1,8 @@
-//! Inserts a late replica below the versions that are newer, so that it is never current (docs/internals/design/replication.md).
+//! Inserts a replicated version that arrives late below the newer versions, so that it never becomes the current one
+//! (docs/internals/design/replication.md).
 //!
-//! The key's value keeps its newest version throughout. The first proposal reserves an id, and the second writes the row and lets it
-//! count. If the second never comes, the key's next reservation removes the row.
+//! The key's newest version stays the same throughout. A first proposal reserves an id. A second one writes the version's row and
+//! makes it visible. If the second is never committed, the key's next reservation removes the row.
 
 use super::append::{Append, OUTDATED};
 use super::{AppendError, Insertion};
@@ -29,7 +30,7 @@ struct Insert<'a> {
 }
 
 impl ObjectHandle<'_> {
-    /// Returns the replica's position.
+    /// Inserts a replicated version at `place`, and returns its internal id.
     pub(super) async fn insert(
         &self,
         replica: Append<'_>,
@@ -69,7 +70,7 @@ impl ObjectHandle<'_> {
         let id = id_between(place.below, place.above, random).ok_or_else(no_room)?;
         let operation = self.coordinator().operation(None);
         let reserved = self.commit_edit(operation, &WriteCondition::None, |edit| {
-            // Reserving the id of a version would hide it. `Insert` finds that nothing was reserved.
+            // Do not reserve an id that is in use, which would hide that version. `Insert` then finds no reservation, and fails.
             if is_open(edit.state(), place, id) && edit.kept_version(id)?.is_none() {
                 edit.reserve(id);
             }
@@ -80,7 +81,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the key has had no other insertion since the sender looked, and still has a version above this one.
+/// Whether the insertion can still go ahead: there has been no other since the sender read the key, and a newer version still
+/// exists.
 fn is_open(state: &KeyState, place: Insertion, id: Ballot) -> bool {
     state.merges().inserted == place.after && state.versions().counts_row(id)
 }
@@ -97,7 +99,8 @@ impl Mutation for Insert<'_> {
         round: &Round<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
-        // The tombstone of an alias may still be on its way, at a later ballot than this proposal's.
+        // Refuse an id whose alias row is still being deleted. That deletion may have a higher ballot than this proposal, and
+        // would then erase the new alias.
         let alias = self.replica.original_id().map(Alias::row_for);
         let is_free = match alias {
             Some(row) => state.removed_aliases().iter().all(|it| it.row != row),
@@ -133,12 +136,14 @@ impl Insert<'_> {
                 .reservation
                 .reserve(UsageDelta::of_object(head.size))?;
         }
+
         let (mut merges, mut versions) = (state.merges(), state.versions());
         (merges.reserved, merges.inserted) = (None, Some(self.id));
         versions.null = versions.null.or(version.is_null.then_some(self.id));
         state.set_merges(&merges);
         state.note_versions(versions);
         state.record_arrival(version);
+
         let body = object.map_or(InlineBody::None, NewObject::inline_body);
         Ok(Change::WriteBehind {
             rows: inserted_rows(

@@ -18,17 +18,17 @@ use ringfort_wire::task::boxed;
 /// An object or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryEntry {
-    /// Its id, as clients see it.
+    /// The version id that clients see.
     pub id: VersionId,
-    /// Its stored id, which orders the versions of its key.
+    /// The internal version id, which orders the versions of a key.
     pub position: Ballot,
-    /// Its date, in milliseconds since 1970.
+    /// The version's date, in milliseconds since 1970.
     pub modified_ms: u64,
-    /// Whether its id comes from another store.
+    /// Whether `id` comes from another store.
     pub has_original_id: bool,
     /// `None` for a delete marker.
     pub object: Option<ObjectSummary>,
-    /// Which snapshots hold it.
+    /// The bucket generations in which the version was written and replaced. They decide which snapshots hold it.
     pub stamp: Stamp,
 }
 
@@ -37,9 +37,9 @@ pub struct HistoryEntry {
 pub struct KeyHistory {
     /// The key.
     pub key: ObjectKey,
-    /// Oldest first; empty only if it has hidden ones.
+    /// The visible versions, oldest first. Empty only if the key has hidden versions.
     pub versions: Vec<HistoryEntry>,
-    /// Those that only snapshots show, if they were asked for with [`Bucket::with_hidden`].
+    /// Deleted versions that snapshots still show. They are listed only with [`Bucket::with_hidden`].
     pub hidden: Vec<HistoryEntry>,
 }
 
@@ -57,14 +57,15 @@ impl KeyHistory {
 /// Consecutive keys of a bucket.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryPage {
-    /// In byte order. Empty only if there are no more.
+    /// The keys, in byte order. Empty only at the end of the listing.
     pub keys: Vec<KeyHistory>,
     /// Whether more may follow the last key.
     pub is_truncated: bool,
 }
 
 impl Objects {
-    /// The next keys that begin with `prefix`: one page of versions, and the rest of its last key.
+    /// Returns the histories of the next keys with `prefix`. Reads one page of versions, and then the remaining versions of its
+    /// last key.
     #[boxed]
     pub async fn histories(
         &self,
@@ -83,6 +84,7 @@ impl Objects {
             self.add_older(bucket, (key, *position), usize::MAX, &mut keys)
                 .await?;
         }
+
         for history in &mut keys {
             history.versions.reverse();
             let hidden = history.versions.extract_if(.., |it| it.stamp.is_hidden);
@@ -94,7 +96,7 @@ impl Objects {
         })
     }
 
-    /// Adds the versions of one key that are below a position, until it has `limit`.
+    /// Adds the versions of `key` that are older than `position` to `keys`, until that key has `limit` versions.
     async fn add_older(
         &self,
         bucket: &Bucket,
@@ -126,6 +128,7 @@ impl Objects {
         let mut walk = VersionWalk::new(self.coordinator(), bucket.reference, limit);
         walk.prefix = prefix;
         let (versions, next) = walk.versions(after).await?;
+
         for listed in versions {
             let entry = HistoryEntry {
                 id: listed.id(),
@@ -158,7 +161,7 @@ impl HistoryHandle<'_> {
     #[boxed]
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let (handle, mut keys) = (self.0, Vec::new());
-        // No such key exists, but the row of another key's version may have that name.
+        // A key with a NUL cannot exist. Do not look it up, because the rows of other keys' older versions have such names.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);
             handle

@@ -1,7 +1,7 @@
-//! A key's versions as a history that can be made equal to another store's (docs/internals/design/import.md).
+//! Reads and changes a key's version history, so that it can be made equal to another store's (docs/internals/design/import.md).
 //!
-//! An imported history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation
-//! stops every importer that began before.
+//! An import adds versions only at the newest end. An importer never reloads a bucket that has changed, so raising the bucket's
+//! generation stops all importers that are already running.
 
 mod acl;
 mod append;

@@ -1,34 +1,36 @@
-//! Which of two changes is the later, if they were made at two sites and neither knew of the other. Pure.
+//! Decides which of two concurrent changes at different sites is the later one. No IO.
 //!
 //! Only dates can tell, and a site's clock may be wrong. So the sender measures how far the clocks differ now.
 
-/// Clocks that differ by less count as equal, so that both sides compare the same numbers.
+/// Clocks that differ by less than this count as equal, so that both sites compare the same numbers.
 const SKEW_MS_MIN: u64 = 1_000;
-/// A date that is further ahead of its clock was given by a clock that has been corrected since.
+/// A date further in the future than this must come from a wrong clock that has since been corrected.
 const AHEAD_MS_MAX: u64 = 5_000;
 
-/// A change, by its date.
+/// A change and its date.
 #[derive(Clone, Copy, Debug)]
 pub struct Dated<'a> {
     /// In milliseconds since 1970.
     pub at_ms: u64,
-    /// Decides between equal dates.
+    /// The tie-breaker for equal dates.
     pub name: &'a [u8],
-    /// Whether the site that holds it has dated it. Otherwise that site's clock says nothing about it.
+    /// Whether the date comes from the clock of the site that has the change. If not, that site's clock skew does not apply to
+    /// it.
     pub is_own: bool,
 }
 
 /// The clocks of a sender and a receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Clocks {
-    /// How far the receiver's is ahead.
+    /// How far the receiver's clock is ahead of the sender's.
     pub skew_ms: i64,
     /// The receiver's time.
     pub receiver_ms: u64,
 }
 
 impl Clocks {
-    /// The receiver has told its time between two readings of the sender's clock.
+    /// Estimates the clock skew from one round trip. The sender asked at `asked_ms` and got the answer at `answered_ms`, both by
+    /// its own clock. The receiver reported the time `receiver_ms`.
     #[must_use]
     pub fn measure((asked_ms, answered_ms): (u64, u64), receiver_ms: u64) -> Self {
         let error_ms = asked_ms.abs_diff(answered_ms) / 2 + SKEW_MS_MIN;
@@ -41,10 +43,10 @@ impl Clocks {
         }
     }
 
-    /// Whether what the receiver holds stays on top of what the sender brings.
+    /// Whether the receiver's change (`held`) wins over the sender's (`sent`).
     ///
-    /// A receiver that sends nothing back keeps its own change in any doubt. Two sites that send to each other have to agree, so
-    /// there the likelier order decides.
+    /// With one-way replication, the receiver keeps its own change whenever there is doubt. With two-way replication, both sites
+    /// must reach the same result, so the more likely order decides.
     #[must_use]
     pub fn keeps(self, held: Dated<'_>, sent: Dated<'_>, is_two_way: bool) -> bool {
         let skew_ms = if sent.is_own { self.skew_ms } else { 0 };
@@ -54,7 +56,8 @@ impl Clocks {
         if held.is_own && !is_two_way {
             return is_after(corrected_ms) || is_after(sent.at_ms) || is_misdated(corrected_ms);
         }
-        // While the clocks differ, a site's own write may have taken over the date of the other's.
+        // A date in the future normally loses. But while the clocks differ, the receiver's own write may have inherited such a
+        // date from the other site's version before it.
         let trusts_clock = self.skew_ms == 0 || !held.is_own;
         if trusts_clock && is_misdated(held.at_ms) != is_misdated(corrected_ms) {
             return is_misdated(corrected_ms);
@@ -70,7 +73,7 @@ mod tests {
     const DAY: i64 = 86_400_000;
     const NOW: u64 = 1_000 * DAY.unsigned_abs();
 
-    /// Each site is the age of its write, and its clock's error then and now.
+    /// Each site is given as `[age of its write, clock error at the write, clock error now]`.
     fn keeps(receiver: [i64; 3], sender: [i64; 3], is_two_way: bool) -> bool {
         let dated = |[age, error, _]: [i64; 3]| Dated {
             at_ms: NOW.saturating_add_signed(error - age),

@@ -1,8 +1,10 @@
 //! Receives the body of a large replica piece by piece, so that its transfer can resume (docs/internals/design/replication.md).
 //!
-//! The pieces are the parts of a hidden upload, which expires if the sender gives up. The upload is named after the object's
-//! description, so any gateway finds it again, and the sender remembers nothing. The sender cuts the body into *units*, and a piece is
-//! a run of them. Once all are there, [`verification`](super::verification) reads them back. Only then does an append take them.
+//! The pieces are stored as the parts of a hidden upload, which expires if the sender gives up. The upload is named by a hash of
+//! the object's description, so any gateway can find it again and the sender need not remember anything.
+//!
+//! The sender cuts the body into *units*, and a piece is a run of consecutive units. Once all pieces are stored,
+//! [`verification`](super::verification) reads them back. Only then can they be appended as a version.
 //!
 //! ```text
 //! part 1      the header: the data key, the labels of the chunks, the number of units, and the digest of the verified chunks
@@ -43,30 +45,30 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// The most units of a body.
+/// The largest number of units that a sender may cut a body into.
 pub const UNITS_MAX: u16 = 65_000;
 /// A body up to this size never comes in pieces.
 pub const WHOLE_BYTES: u64 = 1 << 20;
 
 const HEADER: u16 = 1;
 const FIRST_PIECE: u16 = 2;
-/// How many units a piece has or, in the header, the body.
+/// The number of units in a piece. In the header part, the number of units in the whole body.
 const UNITS: Extension<u16> = Extension::new(ExtensionTag::optional(1));
 const KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
 const RENEW_EVERY_MS: u64 = 5_000;
 
-/// How far a body has come. Its layout is sent between clusters.
+/// The progress of a body that is sent in pieces. This is a wire format between clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PieceStatus {
     /// The upload lacks these units.
     Missing(UploadId, Vec<Range<u16>>),
-    /// All are there, and are being read back. Ask again.
+    /// All pieces have arrived and are being verified. The sender should ask again.
     Verifying,
-    /// An append of this object needs no bytes.
+    /// All pieces are verified, so the sender can append the object without sending its body.
     Verified,
 }
 
-/// A hidden upload that takes pieces.
+/// The hidden upload that collects the pieces of one body.
 #[derive(Clone)]
 pub(super) struct PieceUpload {
     pub(super) id: UploadId,
@@ -89,7 +91,7 @@ impl PieceUpload {
             .is_some_and(is_customers)
     }
 
-    /// The object that these chunks make, without its labels and checksums.
+    /// Builds the metadata of the object with this body, without its labels and checksums.
     pub(super) fn head(&self, object: &ForeignObject, body: BodyPlace) -> ObjectHead {
         ObjectHead {
             version: Ballot::ZERO,
@@ -108,10 +110,10 @@ impl PieceUpload {
 }
 
 impl ObjectHandle<'_> {
-    /// Begins or continues the transfer of a body of so many units, and tells how far it has come.
+    /// Begins or resumes the transfer of a body that the sender has cut into `units` units, and returns its progress.
     ///
     /// # Errors
-    /// Whatever would refuse the append. `BadDigest` if the pieces are not the object described; they are then gone.
+    /// Any error that the append itself would give. `BadDigest` if the pieces do not match the object; they are then discarded.
     #[boxed]
     pub async fn offer_pieces(
         &self,
@@ -130,6 +132,7 @@ impl ObjectHandle<'_> {
             let why = "its size does not fit its parts or its pieces";
             return Err(AppendError::Invalid(why.to_owned()).into());
         }
+
         let usage = UsageDelta::of_object(replica.size);
         self.precheck_quota(usage, async { Some(usage) }).await?;
         let name = self.upload_name(version, replica);
@@ -137,6 +140,7 @@ impl ObjectHandle<'_> {
             Some(found) if found.units() == units && self.is_usable(&found).await? => found,
             _ => self.open_pieces(name, (replica, &object), units).await?,
         };
+
         match join(self.all_parts(upload.id).await?, units) {
             Err(missing) => Ok(PieceStatus::Missing(upload.id, missing)),
             Ok(chunks) if upload.header.md5 == digest_of(&chunks) => Ok(PieceStatus::Verified),
@@ -168,12 +172,14 @@ impl ObjectHandle<'_> {
             let why = "a piece is empty, or lies outside its body";
             return Err(AppendError::Invalid(why.to_owned()).into());
         }
+
         let owner = BodyOwner::Upload(id);
         if open.is_expired(self.now_ms(), RENEW_EVERY_MS) {
             let (coordinator, row) = (self.coordinator(), self.row());
             let renewed = coordinator.renew_rewrite(self.bucket.reference, &row, owner);
             renewed.await?;
         }
+
         let labels = &upload.header.extensions;
         let body = if upload.is_sealed_by_customer() {
             let writer = self.import_chunks((owner, labels), size, source).await?;
@@ -184,6 +190,7 @@ impl ObjectHandle<'_> {
             let options = BodyOptions { owner, labels, key };
             self.write_body(options, source, decoder).await?.body
         };
+
         let piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
         self.write_piece((id, FIRST_PIECE + units.start), &piece, Some(body))
             .await
@@ -208,6 +215,7 @@ impl ObjectHandle<'_> {
         };
         let history = HistoryHandle(*self);
         history.check::<OperationError>(version, Some(object))?;
+
         let (mut parts, mut checksums) = (replica.parts.clone(), replica.checksums.clone());
         if upload.is_sealed_by_customer() {
             self.check_customer_keys_allowed()?;
@@ -226,11 +234,13 @@ impl ObjectHandle<'_> {
             }
             cipher.seal_checksums(&mut checksums, environment);
         }
+
         let used = chunks.iter().map(|it| it.id).collect();
         let owner = self.chunk_owner(BodyOwner::Upload(upload.id))?;
         let list = BodyList { chunks, parts };
         let placed = self.coordinator().body_place(&owner, list, upload.key());
         let placed = placed.await?;
+
         let body = placed.place().clone();
         let mut head = upload.head(object, body.clone());
         (head.checksums, head.extensions) = (checksums, object.labels.clone());
@@ -247,8 +257,10 @@ impl ObjectHandle<'_> {
             body: None,
             list: Some(placed),
         };
+
         let position = history.commit::<OperationError>(append, chunks).await?;
-        // Another request may have appended the version, with other pieces of this upload.
+        // Free unused pieces only if the stored version has our body. A concurrent request may have appended it with other pieces
+        // of this upload.
         let stored = history.head(position).await?;
         if stored.is_some_and(|it| it.body == body) {
             self.free_parts(upload.id, used);
@@ -256,7 +268,8 @@ impl ObjectHandle<'_> {
         Ok(Some(position))
     }
 
-    /// Covers all that the verification vouches for, and all that decides how chunks are stored.
+    /// Derives the name of the hidden upload for this object. It hashes everything that verification checks and everything that
+    /// affects how chunks are stored, so pieces are reused only if all of that is equal.
     fn upload_name(&self, version: &ForeignVersion, replica: &ReplicaObject) -> Ballot {
         let default = self.default_encryption();
         let content = (
@@ -267,7 +280,7 @@ impl ObjectHandle<'_> {
         );
         let storage = (&replica.body, &replica.storage_class, default);
         let digest = blake3::hash(&encode(&(version.id.as_str(), content, storage)));
-        // No version id has a space.
+        // Other hidden uploads are named after version ids. Those contain no spaces, so the names cannot collide.
         Alias::row_for(&format!("pieces {digest}"))
     }
 
@@ -287,7 +300,7 @@ impl ObjectHandle<'_> {
         Ok(header.map(|header| PieceUpload { id, header }))
     }
 
-    /// The key that wrapped its data key may have been destroyed since.
+    /// Whether the upload's data key can still be unwrapped. The KMS key may have been destroyed since the upload began.
     async fn is_usable(&self, upload: &PieceUpload) -> Result<bool, OperationError> {
         if upload.is_sealed_by_customer() {
             return Ok(true);
@@ -317,6 +330,7 @@ impl ObjectHandle<'_> {
         if let Some(class) = labels::storage_class(&object.labels) {
             labels::set_storage_class(&mut header.extensions, class);
         }
+
         let key = match &replica.body {
             ReplicaBody::Sealed { envelope } if is_customers(envelope) => {
                 self.check_customer_keys_allowed()?;
@@ -337,6 +351,7 @@ impl ObjectHandle<'_> {
             }
         };
         header.extensions.set(KEY, key.as_ref());
+
         let (coordinator, row) = (self.coordinator(), self.row());
         let opened = coordinator.open_rewrite(self.bucket.reference, &row, name, true);
         let Some(BodyOwner::Upload(id)) = opened.await? else {
@@ -346,7 +361,7 @@ impl ObjectHandle<'_> {
         Ok(PieceUpload { id, header })
     }
 
-    /// Vouches for exactly these chunks. A delayed piece that replaces one of them makes the upload unverified again.
+    /// Records that exactly these chunks are verified. If a delayed piece replaces one of them, the upload is unverified again.
     pub(super) async fn mark_verified(
         &self,
         upload: &PieceUpload,
@@ -381,7 +396,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Any other envelope would name a key of this cluster, and have it opened for a body that it does not belong to.
+/// Whether a wrapped data key is one of SSE-C. No other kind may be accepted from a sender: it would name a KMS key of this
+/// cluster, which would then be used for a body that it does not belong to.
 pub(super) fn is_customers(envelope: &[u8]) -> bool {
     Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
 }
@@ -412,7 +428,7 @@ fn digest_of(chunks: &[ChunkRef]) -> [u8; 16] {
     digest
 }
 
-/// The chunks of the whole body, or else the units that are missing. A piece that begins inside another is passed over.
+/// Returns the chunks of the whole body, or `Err` with the missing units. A piece that begins inside another piece is ignored.
 fn join(parts: Vec<ListedPart>, units: u16) -> Result<Vec<ChunkRef>, Vec<Range<u16>>> {
     let (mut chunks, mut missing, mut next) = (Vec::new(), Vec::new(), 0);
     for ListedPart { number, part, .. } in parts {

@@ -1,7 +1,7 @@
-//! Changes the history of a key in an open bucket, for another Ringfort that replicates into it
+//! Stores the versions and labels that another Ringfort replicates into a bucket, while clients use that bucket
 //! (docs/internals/design/replication.md).
 //!
-//! Locks bind replicas as they bind clients. Nothing here removes or replaces a version, or weakens a retention.
+//! Object locks apply to replication just as to clients. Nothing here removes or replaces a version, or weakens a retention.
 
 use super::append::Append;
 use super::pieces::is_customers;
@@ -66,6 +66,7 @@ impl ObjectHandle<'_> {
             let receiving = self.receive_sealed(version, (replica, object), envelope, source);
             return receiving.await;
         }
+
         let mut sizes: Vec<u64> = replica.parts.iter().map(|part| part.size).collect();
         if sizes.is_empty() {
             sizes.push(replica.size);
@@ -76,16 +77,17 @@ impl ObjectHandle<'_> {
             split(source, sizes, parts).await?;
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             appended = appending.boxed() => Ok(appended?),
-            // An append cannot reach its commit without all bytes, and is safe to cancel until then.
+            // This cancels the append, which is safe: it cannot start its commit before it has all bytes.
             failed = splitting => failed,
         }
     }
 
-    /// Gives a version the tags and the lock that it has at the sender, if its labels are at this revision. So a delayed request
-    /// changes nothing. Returns the revision that it has found, unless the version is gone.
+    /// Applies the sender's tags and lock to a version, but only if its labels are still at `revision`, so that a delayed request
+    /// changes nothing. Returns the revision that was found, or `None` if the version is gone.
     ///
     /// # Errors
     /// `InvalidRequest` for a lock in a bucket without object lock.
@@ -110,6 +112,7 @@ impl ObjectHandle<'_> {
             labels.apply(&mut head.extensions, self.now_ms());
             Ok(true)
         });
+
         match changed.await {
             Ok(_) => Ok(Some(found.load(Ordering::Relaxed))),
             Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
@@ -139,7 +142,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Whether a rule sends this key to another store, which may be the one that sends it here.
+    /// Whether an enabled rule replicates this key to another store. That store may also be replicating the key to this one.
     #[must_use]
     pub fn is_replicated(&self) -> bool {
         let mut rules = self
@@ -151,8 +154,9 @@ impl ObjectHandle<'_> {
         rules.any(|it| it.is_enabled && it.covers(self.key.as_str()))
     }
 
-    /// Appends a copy of a version that was written here, and that an older replica at `after` has hidden. The copy has its date
-    /// and its lock, but an id of its own, so it is replicated like any new version.
+    /// Makes the local version `hidden` current again, after an older replicated version (`after`) was appended on top of it.
+    ///
+    /// This appends a copy with the same date and lock. The copy has a new id, so it is replicated like any new version.
     ///
     /// # Errors
     /// As [`Self::receive_marker`].
@@ -164,6 +168,7 @@ impl ObjectHandle<'_> {
         let state = read.await?.unwrap_or_default();
         let (found, id) = Option::zip(state.versions().newest, VersionId::of_state(&state))
             .ok_or(AppendError::Outdated)?;
+
         let (object, chunks) = match state.head {
             Some(_) => {
                 let source = self.find(Some(&id), true).await?;
@@ -175,6 +180,7 @@ impl ObjectHandle<'_> {
             None => None,
         }
         .unzip();
+
         let version = ForeignVersion {
             id,
             modified_ms: found.made_ms,
@@ -190,8 +196,10 @@ impl ObjectHandle<'_> {
         Ok(history.commit(append, chunks.unwrap_or_default()).await?)
     }
 
-    /// A null version would replace the one that the key has, whatever its lock. None can appear later: versioning is enabled, and
-    /// the append names the newest version. An insertion checks this itself.
+    /// Refuses a replicated null version if the key already has one, because it would replace that one regardless of its lock.
+    ///
+    /// No null version can appear after this check: versioning is enabled, and the append fails if the newest version changes.
+    /// Insertions do their own check.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
         let is_inserted = version
             .merge
@@ -223,6 +231,7 @@ impl ObjectHandle<'_> {
             labels: self.labels_of_replica(version, replica)?,
             ..ForeignObject::default()
         };
+
         if let ReplicaBody::Plain {
             encryption,
             is_etag_opaque,
@@ -241,6 +250,7 @@ impl ObjectHandle<'_> {
     ) -> Result<Extensions, S3Error> {
         let other_bytes = encode(&(&replica.checksums, &replica.body)).len();
         self.check_labels(&replica.labels, other_bytes)?;
+
         let mut extensions = Extensions::new();
         let class = replica.storage_class.as_deref().map(storage_class::parse);
         if let Some(class) = class.transpose()?.flatten() {
@@ -253,6 +263,7 @@ impl ObjectHandle<'_> {
                 acl.apply(&mut extensions, &self.bucket.owner);
             }
         }
+
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
         set_lock(&mut extensions, &locked);
         let state = ReplicationState {
@@ -263,9 +274,10 @@ impl ObjectHandle<'_> {
         Ok(extensions)
     }
 
-    /// Gives the bucket's default to a lock without a running retention. It counts from now, or an old date would end it early.
+    /// Applies the bucket's default retention to a lock that has no active retention. The period starts no earlier than now,
+    /// because counting from an old version's date would end it early.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        // The leader has applied its own default where that was due.
+        // The leading site of a pair has already applied its own default retention, if it has object lock.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
         if let Some(default) = self.bucket.lock.and_then(|it| it.default)
             && !is_applied
@@ -304,10 +316,12 @@ impl ObjectHandle<'_> {
             let why = "its key or its parts are not those of an SSE-C object";
             return Err(AppendError::Invalid(why.to_owned()).into());
         }
+
         let owner = self.open_hidden_upload(&version.id).await?;
         let key = StoredKey::Wrapped(envelope.to_vec());
         let storing = self.store_sealed((replica, &object.labels), owner, key, source);
         let (body, chunks) = self.while_open(owner, storing.boxed()).await?;
+
         let head = ObjectHead {
             version: Ballot::ZERO,
             owner,
@@ -321,6 +335,7 @@ impl ObjectHandle<'_> {
             body,
             extensions: object.labels,
         };
+
         let inline = Bytes::new();
         let append = Append {
             version,
@@ -343,6 +358,7 @@ impl ObjectHandle<'_> {
         if replica.size == 0 && replica.parts.is_empty() {
             return Ok((BodyPlace::sealed_inline(key), PendingChunks::default()));
         }
+
         let body = writer.finish().await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),
@@ -381,7 +397,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Cuts one stream of bytes into parts. It stops without an error if their reader does, which then has the error.
+/// Splits `source` into parts of the given sizes, and sends them to `parts`. If the receiver stops early, this returns `Ok` and
+/// leaves the error to the receiver.
 async fn split(
     source: &mut impl BodySource,
     sizes: Vec<u64>,
@@ -394,6 +411,7 @@ async fn split(
         if parts.send(Ok(ForeignPart { size, bytes })).await.is_err() {
             return Ok(());
         }
+
         let mut left = size;
         while left > 0 {
             if rest.is_empty() {

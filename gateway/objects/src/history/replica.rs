@@ -16,62 +16,62 @@ const STATE: Extension<ReplicationState> = Extension::new(ExtensionTag::REPLICAT
 #[cfg(test)]
 ringfort_pins::pin!("replication-state", extensions: [STATE]);
 
-/// An object without its bytes. Its layout is sent between clusters.
+/// The metadata of a replicated object. This is a wire format between clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReplicaObject {
-    /// Its length in bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Its ETag, without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
-    /// Its standard headers.
+    /// The standard headers.
     pub headers: Vec<(String, String)>,
-    /// Its user metadata.
+    /// The user metadata.
     pub metadata: Vec<(String, String)>,
-    /// Its checksums, which are sealed if the body is.
+    /// The checksums. They are encrypted if the body is [`ReplicaBody::Sealed`].
     pub checksums: Vec<StoredChecksum>,
-    /// Empty if it was put in one piece.
+    /// The parts. Empty if the object was uploaded in one piece.
     pub parts: Vec<PartSummary>,
-    /// `None` is `STANDARD`.
+    /// The storage class, or `None` for `STANDARD`.
     pub storage_class: Option<String>,
-    /// Its tags and lock.
+    /// The tags and the lock.
     pub labels: ReplicaLabels,
-    /// How its bytes travel.
+    /// The form in which the body is sent.
     pub body: ReplicaBody,
 }
 
-/// How a replica's bytes travel.
+/// The form in which the body of a replicated object is sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ReplicaBody {
     /// As plaintext, which the receiver encrypts with its own keys.
     Plain {
-        /// `None`: as the receiving bucket's default says.
+        /// The encryption to apply, or `None` for the receiving bucket's default.
         encryption: Option<ManagedEncryption>,
-        /// Whether the ETag may say nothing about the bytes.
+        /// Whether the ETag may be something other than an MD5, so that the receiver must not check the body against it.
         is_etag_opaque: bool,
     },
-    /// As stored, because only the customer has the key.
+    /// As ciphertext, because the object uses SSE-C and only the customer can decrypt it.
     Sealed {
-        /// The data key, wrapped by the customer's.
+        /// The data key, wrapped by the customer's key.
         envelope: Vec<u8>,
     },
 }
 
-/// What can change about a version, and is replicated.
+/// The replicated properties of a version that can change after it is written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaLabels {
-    /// Its tags.
+    /// The object's tags.
     pub tags: Tags,
-    /// Its retention.
+    /// The object's retention.
     pub retention: Option<Retention>,
-    /// Its legal hold.
+    /// The object's legal hold.
     pub legal_hold: Option<bool>,
-    /// Sent apart from the rest, and only to a Ringfort that merges labels.
+    /// The version vectors of the tags and the hold. They are encoded separately, and sent only to a Ringfort that merges labels.
     #[serde(skip)]
     pub stamps: LabelStamps,
 }
 
 impl ReplicaLabels {
-    /// Those of an object.
+    /// Reads the labels from an object's extensions.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         let Lock {
@@ -86,7 +86,8 @@ impl ReplicaLabels {
         }
     }
 
-    /// Differs if they or their stamps do. It is stored. Its lowest bit says whether the legal hold is on.
+    /// Returns a digest of the labels and their stamps. Its lowest bit says whether the legal hold is on. Digests are stored, so
+    /// the computation must not change.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let mut bytes = encode(self);
@@ -96,19 +97,21 @@ impl ReplicaLabels {
         (short_digest(&bytes) << 1) | u64::from(self.legal_hold == Some(true))
     }
 
-    /// Stands for the digest `known` while these labels may or may not have replaced those. It equals no digest.
+    /// Returns a placeholder digest for a destination that may have either these labels or those with the digest `known`. It
+    /// matches no real digest, and only records whether either has a legal hold.
     #[must_use]
     pub fn digest_in_doubt(&self, known: u64) -> u64 {
         (known | self.digest()) & 1
     }
 
-    /// Whether a destination whose labels had this digest may have got a legal hold from here.
+    /// Whether labels with this digest may include a legal hold, so that replication may have set one at the destination.
     #[must_use]
     pub const fn has_hold(digest: u64) -> bool {
         digest & 1 == 1
     }
 
-    /// These labels, for a copy that has the lock `held`. Only a hold that replication has set is released.
+    /// Adapts these labels to a copy whose current lock is `held`. The copy keeps its legal hold unless `may_release` says that
+    /// replication set it.
     #[must_use]
     pub fn keeping_hold(&self, held: Lock, may_release: bool) -> Self {
         let is_kept = held.legal_hold == Some(true) && !may_release;
@@ -118,8 +121,8 @@ impl ReplicaLabels {
         }
     }
 
-    /// The lock of a copy that had `held`: the later date, and the stricter mode of the retentions that still run. Replication never
-    /// weakens a retention, not even one in governance mode.
+    /// Merges these labels into a copy's lock `held`. The result has the later date, and the stricter mode among the active
+    /// retentions. Replication never weakens a retention, not even one in governance mode.
     #[must_use]
     pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
         let both = [self.retention, held.retention].into_iter().flatten();
@@ -136,7 +139,7 @@ impl ReplicaLabels {
         }
     }
 
-    /// Gives an object these labels, in such a way that they are not sent on.
+    /// Applies these received labels to an object, and updates its replication state so that they are not replicated onwards.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64) {
         let before = Self::of(extensions).digest();
         labels::set_tags(extensions, &self.tags);
@@ -144,7 +147,8 @@ impl ReplicaLabels {
         let (after, mut state) = (Self::of(extensions), ReplicationState::of(extensions));
         let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
         for digest in delivered.chain([&mut state.received]).flatten() {
-            // A lock that was set here, and that the sender lacks, must still be sent.
+            // Leave the digest stale if an unsent local change has survived, such as a lock that the sender lacks. That change
+            // must still be sent.
             if *digest == before || encode(&after) == encode(self) {
                 *digest = after.digest();
             }
@@ -153,7 +157,7 @@ impl ReplicaLabels {
     }
 }
 
-/// 64 bits of a hash.
+/// Returns the first 64 bits of the BLAKE3 hash of `bytes`.
 #[must_use]
 pub fn short_digest(bytes: &[u8]) -> u64 {
     let mut digest = [0; 8];
@@ -162,42 +166,43 @@ pub fn short_digest(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(digest)
 }
 
-/// What an object records about its replication. Changing it is no event.
+/// The replication state that is stored with an object. Changing it produces no event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationState {
-    /// Set for a replica: the digest of the labels that it last received.
+    /// The digest of the labels that were last received. Set only if the object was replicated from another store.
     pub received: Option<u64>,
-    /// How often other stores have sent labels for it.
+    /// How many times other stores have sent labels for the object.
     pub revision: u64,
-    /// One for each destination that has been tried.
+    /// The state of each destination to which delivery has been tried.
     pub deliveries: Vec<ReplicaDelivery>,
 }
 
-/// What one destination has of an object.
+/// The state of an object's copy at one destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaDelivery {
     /// Identifies the destination.
     pub destination: u64,
-    /// The digest of the labels that it has; `None` until it has the object.
+    /// The digest of the copy's labels, or `None` until the destination has the object.
     pub labels: Option<u64>,
-    /// The copy's version id, unless the destination has no versions. For a Ringfort that merges: the incarnation that got the copy.
+    /// The copy's version id, unless the destination is unversioned. If the destination is a Ringfort that merges histories, this
+    /// instead identifies the bucket that got the copy (see [`incarnation`](super::incarnation)).
     pub version_id: Option<String>,
     /// The copy's ETag, unless the destination is a Ringfort.
     pub etag: String,
     /// Whether the last try has failed.
     pub has_failed: bool,
-    /// Whether it is not sent, because a newer version had arrived before a rule selected it.
+    /// Whether the version is skipped, because a newer one reached the destination before a rule selected this one.
     pub is_skipped: bool,
 }
 
 impl ReplicationState {
-    /// That of an object.
+    /// Reads the state from an object's extensions.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get(STATE).ok().flatten().unwrap_or_default()
     }
 
-    /// Records it. If it is empty, nothing is stored.
+    /// Writes the state into an object's extensions. An empty state is not stored.
     pub fn store(&self, extensions: &mut Extensions) {
         extensions.set(STATE, Some(self).filter(|it| **it != Self::default()));
     }
@@ -209,7 +214,7 @@ impl ReplicationState {
             .is_some_and(|it| it.labels.is_some())
     }
 
-    /// What is known about one destination.
+    /// Returns the state of the copy at one destination, if delivery has been tried.
     #[must_use]
     pub fn delivery(&self, destination: u64) -> Option<&ReplicaDelivery> {
         self.deliveries

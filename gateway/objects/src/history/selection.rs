@@ -10,7 +10,8 @@ use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::merge::SiteId;
 
-/// Identifies a bucket to those who replicate into it. It changes if the bucket is created or paired again, or the cluster is recovered.
+/// Returns the id by which replication senders recognise this bucket. The id changes if the bucket is recreated or paired again,
+/// or the cluster is recovered.
 #[must_use]
 pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     let layout = catalog.coordinator().layout();
@@ -24,33 +25,33 @@ pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     )
 }
 
-/// Identifies an incarnation in the state of a version.
+/// Hashes a bucket's [`incarnation`] to the short id that is stored with versions.
 #[must_use]
 pub fn site_id(incarnation: &str) -> SiteId {
     SiteId(short_digest(incarnation.as_bytes()))
 }
 
-/// Identifies a destination in the state of an object.
+/// Hashes a destination to the short id that is stored with objects.
 #[must_use]
 pub fn destination_id(destination: &ReplicationDestination) -> u64 {
     short_digest(destination.to_string().as_bytes())
 }
 
-/// A version, as rules see it.
+/// A version to match against replication rules.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    /// Its key.
+    /// The object's key.
     pub key: &'a str,
-    /// Its stored id.
+    /// The internal version id.
     pub position: Ballot,
     /// `None` for a delete marker.
     pub head: Option<&'a ObjectHead>,
-    /// Whether an event shows that it is no existing object, whatever the clocks say.
+    /// Whether the version is known from an event. It then counts as written after the rule was set, whatever the clocks say.
     pub is_new: bool,
 }
 
 impl Candidate<'_> {
-    /// The rule that replicates it to a destination.
+    /// Returns the rule that replicates this version to `destination`, if any.
     #[must_use]
     pub fn rule<'r>(
         self,
@@ -66,7 +67,8 @@ impl Candidate<'_> {
             }
             Some(_) => true,
         };
-        // The stored id of an inserted replica has its older neighbour's time.
+        // Judge a replicated version by its date too. If it was inserted late, its internal id carries the time of its older
+        // neighbour.
         let is_recent_replica = |head: &ObjectHead| {
             head.modified_ms >= rule.floor_ms()
                 && ReplicationState::of(&head.extensions).received.is_some()
@@ -88,6 +90,7 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
     if state.received.is_some() {
         return Some("REPLICA");
     }
+
     let rules = bucket.settings.replication.as_deref()?;
     let candidate = Candidate {
         key,
@@ -97,7 +100,7 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
     };
     let labels = Some(ReplicaLabels::of(&head.extensions).digest());
     let of_destination = |destination| match state.delivery(destination_id(destination)) {
-        // The rules may have changed since it was tried.
+        // Ignore an unfinished delivery that the current rules no longer ask for.
         Some(delivery)
             if delivery.labels != labels && candidate.rule(rules, destination).is_none() =>
         {
@@ -109,6 +112,7 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
         Some(_) => Some("PENDING"),
         None => candidate.rule(rules, destination).map(|_| "PENDING"),
     };
+
     let statuses: Vec<_> = rules
         .destinations()
         .into_iter()

@@ -12,7 +12,8 @@ use ringfort_wire::task::boxed;
 use std::ops::Range;
 
 impl ObjectHandle<'_> {
-    /// Describes a version that was found with its body, and unlocks it unless only the customer can.
+    /// Returns the metadata to send for a version, which must have been found with `wants_body` set. Also unlocks the version for
+    /// reading, unless it uses SSE-C.
     #[boxed]
     pub async fn describe_replica(
         &self,
@@ -26,13 +27,15 @@ impl ObjectHandle<'_> {
             self.unlock(version, None, KeyUse::Body).await?;
             let body = ReplicaBody::Plain {
                 encryption: object_encryption(&version.head),
-                // A rewrite or an import may have kept an opaque ETag. A checksum verifies the bytes as well.
+                // After a rewrite or an import, the ETag may not be an MD5. If there is a checksum, the receiver verifies that
+                // instead.
                 is_etag_opaque: version.cipher.hides_digests
                     || !version.head.checksums.is_empty()
                     || self.bucket.has_original_ids(),
             };
             (body, self.parts_of(version).await?)
         };
+
         let head = &version.head;
         Ok(ReplicaObject {
             size: head.size,
@@ -47,7 +50,7 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// How many bytes of the object each chunk of a [`ReplicaBody::Sealed`] holds.
+    /// Returns the plaintext size of each chunk of a [`ReplicaBody::Sealed`].
     #[boxed]
     pub async fn sealed_chunk_sizes(
         &self,
@@ -58,7 +61,8 @@ impl ObjectHandle<'_> {
         Ok(sizes.map(u64::from).collect())
     }
 
-    /// The bytes of those of these chunks that a [`ReplicaBody::Sealed`] has, and how many there are.
+    /// Exports the chunks with the indexes `wanted` of a [`ReplicaBody::Sealed`], ignoring indexes past its end. Returns the
+    /// length of the stream in bytes, and the stream.
     #[boxed]
     pub async fn read_sealed_chunks(
         &self,
@@ -83,7 +87,7 @@ impl ObjectHandle<'_> {
         Ok((length, self.watched(&version.head, stored)))
     }
 
-    /// Changes what the object at a position records about its replication, unless it is gone. The same proposal stores `cursor`.
+    /// Updates the replication state of the object at `position`, if it still exists. The same proposal stores `cursor`.
     pub async fn record_replication(
         &self,
         position: Option<Ballot>,
@@ -96,6 +100,7 @@ impl ObjectHandle<'_> {
                 let encoded = cursor.encode_with_others(edit.state(), self.bucket);
                 edit.set_copy_cursors(encoded);
             }
+
             let Some(position) = position else {
                 return Ok(());
             };
@@ -103,6 +108,7 @@ impl ObjectHandle<'_> {
             let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
                 return Ok(());
             };
+
             let before = ReplicationState::of(&head.extensions);
             let mut state = before.clone();
             change(&mut state);
@@ -110,7 +116,7 @@ impl ObjectHandle<'_> {
                 return Ok(());
             }
             state.store(&mut head.extensions);
-            // The lock stays as it is, so it cannot object.
+            // Only the object's lock could refuse this change, and the lock is untouched. So the result can be ignored.
             edit.amend(position, *head).map(drop)
         });
         edited.await.map(drop)

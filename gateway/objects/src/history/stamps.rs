@@ -1,7 +1,7 @@
 //! Orders the changes of a version's tags and legal hold between sites (docs/internals/design/replication.md).
 //!
-//! A stamp is a version vector, so it tells without a clock whether one change knew of the other. If neither did, the later tags win,
-//! and a hold stays.
+//! A stamp is a version vector, so it shows without a clock whether one change was made with knowledge of another. If two changes
+//! are concurrent, the later tags win, and a legal hold stays on.
 
 use super::{Clocks, Dated, ReplicaLabels, ReplicationState, incarnation, short_digest, site_id};
 use crate::ObjectHandle;
@@ -22,19 +22,19 @@ const EARLIER_TAGS: Extension<Vec<u64>> = Extension::new(ExtensionTag::EARLIER_T
 #[cfg(test)]
 ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_STAMP, HOLD_STAMP, EARLIER_TAGS]);
 
-/// The most sites that a replica or a stamp records. A stamp forgets the site that made no change for longest, whose changes then
-/// seem concurrent.
+/// The most sites that a replicated version or a stamp records. A full stamp drops the site whose last change is oldest. That
+/// site's changes then look concurrent.
 pub const SITES_MAX: usize = 8;
 const EARLIER_MAX: usize = 16;
 
-/// Which changes a label has seen. It is empty until the first.
+/// A version vector that records which changes a label (tags, legal hold or ACL) has seen. It is empty until the first change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// The number of each site's last change, highest first.
     seen: Vec<(u64, SiteId)>,
     /// The date of the change that has set the label.
     at_ms: u64,
-    /// Which change that is. After a merge, `seen` also has those that lost.
+    /// The change that set the label's current value. After a merge, `seen` also contains the changes that lost.
     set_by: Option<(u64, SiteId)>,
 }
 
@@ -65,12 +65,12 @@ impl Stamp {
         other.seen.iter().all(|it| self.contains(*it))
     }
 
-    /// Whether this label has seen the change that has set the other.
+    /// Whether this stamp has seen the change that set the current value of `other`.
     fn has_seen_value(&self, other: &Self) -> bool {
         other.set_by.is_some_and(|it| self.contains(it))
     }
 
-    /// Orders stamps in the same way at every site.
+    /// Returns a sort key that orders stamps in the same way at every site.
     const fn rank(&self) -> (u64, Option<(u64, SiteId)>) {
         (self.at_ms, self.set_by)
     }
@@ -112,23 +112,23 @@ impl LabelStamps {
     }
 }
 
-/// A version's labels at another site. Its layout is sent between clusters.
+/// A version's labels as another site sends them for merging. This is a wire format between clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LabelMerge {
     /// The labels.
     pub labels: ReplicaLabels,
-    /// Their stamps.
+    /// The version vectors of the labels.
     pub stamps: LabelStamps,
     /// How far the receiver's clock is ahead of the sender's.
     pub skew_ms: i64,
-    /// Whether a legal hold without a stamp may have come from the sender.
+    /// Whether the sender may release a legal hold that has no stamp, because the sender may have set it.
     pub may_release: bool,
     /// Whether the receiver's version came from the sender, so that these labels need not go back.
     pub is_from_source: bool,
 }
 
 impl LabelMerge {
-    /// Returns whether anything has changed.
+    /// Merges these labels into an object's extensions, and returns whether anything changed.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64, is_two_way: bool) -> bool {
         let (before, held) = (ReplicaLabels::of(extensions), extensions.clone());
         let (mut stamps, mut locked) = (
@@ -139,6 +139,7 @@ impl LabelMerge {
             self.takes_tags(&before, now_ms, is_two_way),
             self.takes_hold(&before),
         );
+
         if takes_tags {
             labels::set_tags(extensions, &self.labels.tags);
         }
@@ -149,13 +150,15 @@ impl LabelMerge {
         stamps.tags.join(&self.stamps.tags, takes_tags);
         stamps.hold.join(&self.stamps.hold, takes_hold);
         stamps.store(extensions);
+
         let after = ReplicaLabels::of(extensions);
         if after == before {
             return false;
         }
         note_earlier_tags(&held, extensions);
+
         let mut state = ReplicationState::of(extensions);
-        // What was set here, and what the sender lacks, must still be sent.
+        // Mark the result as received only if it contains no local change. A change that the sender lacks must still be sent.
         let had_nothing_to_send = state.received == Some(before.digest());
         let is_as_sent = after.stamps == self.stamps
             && (had_nothing_to_send || encode(&after) == encode(&self.labels));
@@ -178,8 +181,10 @@ impl LabelMerge {
             skew_ms: self.skew_ms,
             receiver_ms: now_ms,
         };
+
         let seen = match (ours.has_seen(theirs), theirs.has_seen(ours)) {
-            // A change that has lost must not make the winner seem concurrent with its own successor.
+            // The stamps look concurrent, but perhaps only because of a change that lost an earlier merge. So compare just the
+            // changes that set the current values.
             (false, false) => (ours.has_seen_value(theirs), theirs.has_seen_value(ours)),
             seen => seen,
         };
@@ -187,7 +192,8 @@ impl LabelMerge {
             (false, true) => true,
             (true, false) => false,
             (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
-            // Without stamps, an earlier release has changed them. Otherwise the sites have ordered the same changes differently.
+            // The stamps are equal. If they are empty, an older release without stamps changed the tags, so take them. Otherwise
+            // the sites may have picked different winners, so break the tie in a way that both agree on.
             (true, true) => {
                 ours.seen.is_empty() || (theirs.rank(), &names[1]) > (ours.rank(), &names[0])
             }
@@ -199,7 +205,7 @@ impl LabelMerge {
         if ours.seen.is_empty() {
             return held.legal_hold != Some(true) || self.may_release;
         }
-        // `Some(true)` is the greatest.
+        // A hold that is on wins, because `Some(true)` sorts last.
         let is_stronger = (self.labels.legal_hold, theirs.rank()) > (held.legal_hold, ours.rank());
         theirs.follows(ours) || (!ours.follows(theirs) && is_stronger)
     }
@@ -208,16 +214,16 @@ impl LabelMerge {
 /// Who has set the tags of an object's copy in a store that keeps no stamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TagsThere {
-    /// They came from here, as far as the object can tell.
+    /// Replication set the copy's tags, as far as we can tell.
     Ours,
-    /// A client there, and they have not changed here.
+    /// A client of the other store changed the tags, and ours are unchanged.
     Theirs,
-    /// Both sides have changed them.
+    /// Both sides have changed the tags.
     Contested,
 }
 
 impl TagsThere {
-    /// Judges the copy's tags, which are sorted.
+    /// Decides who set the copy's tags, `there`, which must be sorted.
     #[must_use]
     pub fn of(extensions: &Extensions, there: &Tags) -> Self {
         let (earlier, here) = (
@@ -245,7 +251,8 @@ fn tags_digest(tags: &Tags) -> u64 {
     short_digest(&encode(tags))
 }
 
-/// Lets [`TagsThere`] tell the link's own tags from a client's. Only stores that are no Ringforts have an ETag on record.
+/// Remembers a digest of an object's previous tags, so that [`TagsThere`] can tell replicated tags from those of a remote client.
+/// This matters only for third-party stores, whose deliveries are the ones with an ETag.
 fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
     let (labels, mut earlier) = (ReplicaLabels::of(before), earlier_tags(before));
     let deliveries = ReplicationState::of(before).deliveries;
@@ -253,7 +260,8 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
-    // A change from below feature level 4 is unsent, so the copy's tags stay unknown until it has caught up.
+    // Changes made below feature level 4 recorded no earlier tags. If such a change is still unsent, the copy's tags remain
+    // unknown until it has caught up.
     let mut sent = plain.clone().filter_map(|it| it.labels);
     if earlier.is_empty() && sent.any(|it| it != labels.digest()) {
         return;
@@ -270,7 +278,8 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
 }
 
 impl ObjectHandle<'_> {
-    /// Stamps a client's change of labels. Setting what is set already counts too: it must outlast an older change elsewhere.
+    /// Records a client's change of labels in their version vectors. Setting the same value again counts too, because it must win
+    /// over an older change at another site.
     pub(crate) fn stamp_labels(&self, before: &Extensions, after: &mut Extensions) {
         let catalog = &self.objects.catalog;
         let has_copies =
@@ -348,7 +357,7 @@ mod tests {
         assert_eq!(shown(&first), ("100".to_owned(), Some(false)));
     }
 
-    /// The second site's clock is an hour behind, so the tags that it took have a date in its future.
+    /// The second site's clock is an hour behind, so the tags that it receives seem to be dated in the future.
     #[test]
     fn tags_that_won_a_merge_yield_to_their_successor() {
         let (mut first, mut second) = (Extensions::new(), Extensions::new());
@@ -363,7 +372,7 @@ mod tests {
         assert_eq!(shown(&second).0, "3603000");
     }
 
-    /// The skews make both sides keep their tags, take the other's, or agree.
+    /// Depending on the skew, both sites first keep their own tags, both take the other's, or they agree at once.
     #[test]
     fn concurrent_changes_end_equal_and_keep_the_hold() {
         for skew_ms in [-5_000, 0, 5_000] {

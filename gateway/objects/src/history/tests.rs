@@ -138,6 +138,7 @@ async fn a_body_that_differs_from_its_description_is_not_stored() {
         }),
         ..opaque()
     };
+
     for (object, pieces, why) in [
         (opaque(), vec![Ok("on")], "length"),
         (opaque(), vec![Ok("one"), Ok("!")], "length"),
@@ -152,6 +153,7 @@ async fn a_body_that_differs_from_its_description_is_not_stored() {
         assert!(error.to_string().ends_with(why), "{error}");
         assert_eq!(store.get("a").await, Err(ErrorCode::NoSuchVersion));
     }
+
     let mut after = None;
     let unusual = ForeignObject {
         etag: format!("{}-1", "0".repeat(32)),
@@ -203,6 +205,7 @@ async fn a_bucket_belongs_either_to_its_import_or_to_everybody_else() {
             .unwrap_err(),
         ErrorCode::InvalidBucketState
     );
+
     let first = store.append("null", None).await.unwrap();
     let second = store.append("null", Some(first)).await.unwrap();
     store
@@ -211,6 +214,7 @@ async fn a_bucket_belongs_either_to_its_import_or_to_everybody_else() {
         .remove(first)
         .await
         .unwrap();
+
     store.bucket.import = Some(BucketImport::Opened);
     store.append("null", Some(second)).await.unwrap_err();
     store
@@ -226,7 +230,7 @@ async fn a_bucket_belongs_either_to_its_import_or_to_everybody_else() {
 async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias() {
     let mut store = Store::new(Versioning::Enabled).await;
     let counts = |store: &Store| ["Prepare", "Accept", "Read"].map(|name| store.node.count(name));
-    // Loads the quotas.
+    // The first append loads the quotas, so its messages are not counted.
     store.append("a", None).await.unwrap();
     store.key = ObjectKey::parse("other").unwrap();
     let [prepares, accepts, reads] = counts(&store);

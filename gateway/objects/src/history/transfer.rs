@@ -14,7 +14,7 @@ use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead, PartSummary};
 
-/// One part's MD5 can use only one core.
+/// How many parts are stored at once. The MD5 of a single part can use only one core.
 const PARTS_AT_ONCE: usize = 4;
 
 pub(super) type Parts<'a, E> = BoxStream<'a, Result<ForeignPart<E>, E>>;
@@ -28,7 +28,7 @@ pub(super) struct Transfer<'a> {
 }
 
 impl Transfer<'_> {
-    /// Returns the object to commit. If it fails or is cancelled, its chunks are deleted.
+    /// Stores and verifies the body, and returns the object to commit. On failure or cancellation, the stored chunks are deleted.
     pub(super) async fn run<E: Send + 'static>(
         self,
         parts: Parts<'_, E>,
@@ -36,6 +36,7 @@ impl Transfer<'_> {
         let (body, digests) = self.write_parts(parts).await?;
         self.object.verify(&digests)?;
         let (list, inline) = self.place(&body, &digests).await?;
+
         let object = self.object;
         let mut head = ObjectHead {
             version: Ballot::ZERO,
@@ -53,6 +54,7 @@ impl Transfer<'_> {
         self.cipher
             .seal_checksums(&mut head.checksums, self.handle.coordinator().environment());
         self.cipher.set_label(&mut head.extensions);
+
         let chunks = PendingChunks {
             body: Some(body),
             list: Some(list),
@@ -69,7 +71,8 @@ impl Transfer<'_> {
             .take(usize::from(self.object.part_count.max(1)))
             .map(move |part| {
                 let part = part.map_err(AppendError::Source)?;
-                // A store that ignores `partNumber` sends the whole object each time.
+                // Stop once the parts exceed the object's size. A store that ignores `partNumber` sends the whole object for each
+                // part.
                 bytes_left = bytes_left.and_then(|left| left.checked_sub(part.size));
                 bytes_left.ok_or_else(|| AppendError::mismatch("length"))?;
                 Ok(self.write_part(part).boxed())
@@ -112,6 +115,7 @@ impl Transfer<'_> {
         if self.object.part_count == 0 {
             return Ok(body.place().await?);
         }
+
         let coordinator = self.handle.coordinator();
         let mut list = BodyList {
             chunks: body.chunks().to_vec(),
@@ -130,6 +134,7 @@ impl Transfer<'_> {
                 checksums,
             });
         }
+
         let key = self.cipher.key.as_ref().map(|key| key.stored().clone());
         let owner = self.handle.chunk_owner(self.owner)?;
         Ok((
@@ -139,7 +144,7 @@ impl Transfer<'_> {
     }
 }
 
-/// Reads a body of `size` bytes in one piece into memory.
+/// Reads a single-part body of `size` bytes into memory.
 pub(super) async fn buffer<E: Send + 'static>(
     mut parts: Parts<'_, E>,
     size: u64,
@@ -157,7 +162,7 @@ pub(super) async fn buffer<E: Send + 'static>(
 }
 
 impl<E> ForeignPart<E> {
-    /// Counts `size` down, and fails if there are more or fewer bytes.
+    /// Returns the next bytes, and subtracts them from `size`. Fails if the stream is longer or shorter than announced.
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, AppendError<E>> {
         match self.bytes.try_next().await.map_err(AppendError::Source)? {
             Some(bytes) if bytes.len() as u64 <= self.size => {
@@ -165,7 +170,7 @@ impl<E> ForeignPart<E> {
                 Ok(Some(bytes))
             }
             None if self.size == 0 => {
-                // The pipeline asks again after the end, which not every stream allows.
+                // The body pipeline polls again after the end, which not every stream allows. So swap in one that does.
                 self.bytes = stream::poll_fn(|_| std::task::Poll::Ready(None)).boxed();
                 Ok(None)
             }
@@ -174,7 +179,7 @@ impl<E> ForeignPart<E> {
     }
 }
 
-/// Keeps the error of a part, which the body pipeline cannot carry.
+/// Adapts a part to [`BodySource`]. It keeps the part's own error, because that trait can only return an `OperationError`.
 struct PartSource<E> {
     part: ForeignPart<E>,
     error: Option<AppendError<E>>,

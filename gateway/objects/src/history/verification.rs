@@ -1,6 +1,7 @@
 //! Reads the pieces of a replica back, and checks them against its ETag and checksums.
 //!
-//! That can take hours, and the line may break meanwhile. So it runs in a task of its own, and the sender's requests only wait for it.
+//! That can take hours, and the connection may break meanwhile. So it runs in a task of its own, and the sender's requests only
+//! wait for it.
 
 use super::pieces::{PieceStatus, PieceUpload};
 use super::{AppendError, ForeignObject};
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a request waits; far less than its sender does.
+/// How long a request waits for the verification. This is far shorter than the sender's timeout.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 type Outcome = Shared<BoxFuture<'static, Result<(), OperationError>>>;
@@ -31,7 +32,7 @@ type Outcome = Shared<BoxFuture<'static, Result<(), OperationError>>>;
 pub(crate) struct Verifications(Mutex<BTreeMap<UploadId, Outcome>>);
 
 impl ObjectHandle<'_> {
-    /// Starts the verification unless it runs, and waits for a while.
+    /// Starts verifying the pieces unless that is already under way, and waits up to `WAIT_MAX` for the result.
     #[boxed]
     pub(super) async fn await_verification(
         &self,
@@ -56,6 +57,7 @@ impl ObjectHandle<'_> {
                 task.map(|it| it.unwrap_or_else(|_| Err(ErrorCode::InternalError.into())));
             outcome.boxed().shared()
         };
+
         let running = &self.objects.verifications.0;
         let outcome = running.lock().entry(id).or_insert_with(start).clone();
         match timeout(WAIT_MAX, outcome).await {
@@ -64,7 +66,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Pieces that are wrong or unreadable end the upload. Any other failure leaves them for the next try.
+    /// Verifies the pieces, and marks the upload as verified. If they are wrong or corrupt, the upload is aborted. After any
+    /// other failure, they are kept for the next try.
     #[boxed]
     async fn verify_pieces(
         &self,
@@ -101,9 +104,10 @@ impl ObjectHandle<'_> {
             return Err(AppendError::mismatch("length").into());
         }
         if upload.is_sealed_by_customer() {
-            // Only the customer can read it. Each chunk has matched its digest.
+            // Only the customer can decrypt an SSE-C body. Each chunk was checked against its digest when it arrived.
             return Ok(());
         }
+
         let key = self.cipher_of(upload).await?.data_key().cloned();
         let mut body = self.plaintext(&head, Bytes::new(), 0..object.size, key);
         let mut sizes: Vec<u64> = parts.iter().map(|part| part.size).collect();
@@ -115,6 +119,7 @@ impl ObjectHandle<'_> {
             let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
             digests.push(hash_body(&mut body, &mut rest, (size, decoder)).await?);
         }
+
         object.verify::<OperationError>(&digests)?;
         let is_wrong = |(part, digests): (&PartSummary, &BodyDigests)| {
             plain_checksums(digests).iter().any(|found| {

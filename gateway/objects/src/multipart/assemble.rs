@@ -11,7 +11,7 @@ use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
 use std::collections::BTreeMap;
 
-/// The object that the parts make.
+/// An object assembled from the parts of an upload.
 #[derive(Debug)]
 pub(super) struct AssembledObject {
     pub(super) size: u64,
@@ -21,7 +21,7 @@ pub(super) struct AssembledObject {
     pub(super) list: BodyList,
 }
 
-/// Checks the client's list against the stored parts.
+/// Checks the client's list of parts against the stored parts, and assembles the object.
 ///
 /// # Errors
 /// `InvalidPart`, `EntityTooSmall`, `EntityTooLarge`; `BadDigest` and `InvalidRequest` for checksums that are not those of the
@@ -44,6 +44,7 @@ pub(super) fn assemble(
         check_named(upload, part, &head)?;
         used.push((part.number, head));
     }
+
     check_sizes(&used, part_bytes_min)?;
     let size = used
         .iter()
@@ -54,6 +55,7 @@ pub(super) fn assemble(
             .with_extra("ProposedSize", size.to_string())
             .with_extra("MaxSizeAllowed", OBJECT_BYTES_MAX.to_string()));
     }
+
     let md5s: Vec<[u8; 16]> = used.iter().map(|(_, head)| head.md5).collect();
     Ok(AssembledObject {
         size,
@@ -102,6 +104,7 @@ fn check_named(upload: &OpenUpload, part: &CompletePart, head: &PartHead) -> Res
     {
         return Ok(());
     }
+
     match upload.checksum {
         Some((kind, _)) if to_algorithm(kind) != named.algorithm() => Err(S3Error::with_message(
             ErrorCode::BadDigest,
@@ -115,7 +118,7 @@ fn check_named(upload: &OpenUpload, part: &CompletePart, head: &PartHead) -> Res
     }
 }
 
-/// A composite checksum needs the client's checksum for each part.
+/// Checks a part that the client listed without a checksum. That is an error if the upload uses a composite checksum.
 fn check_unnamed(upload: &OpenUpload, number: u16) -> Result<(), S3Error> {
     let Some((kind, true)) = upload.checksum else {
         return Ok(());
@@ -144,7 +147,8 @@ fn check_sizes(used: &[(u16, PartHead)], part_bytes_min: u64) -> Result<(), S3Er
     }
 }
 
-/// The object's checksum: as chosen when the upload began, else over all bytes if the parts' algorithm allows it.
+/// Computes the object's checksum, of the kind chosen when the upload was created. If none was chosen, computes a full-object
+/// checksum, provided that the parts share an algorithm that allows it.
 fn object_checksum(
     upload: &OpenUpload,
     used: &[(u16, PartHead)],
@@ -158,6 +162,7 @@ fn object_checksum(
             None => return Ok(None),
         },
     };
+
     let mut parts = Vec::with_capacity(used.len());
     for (_, head) in used {
         let Some(value) = head
@@ -173,6 +178,7 @@ fn object_checksum(
             size: head.size,
         });
     }
+
     let combined = combine(algorithm, kind, &parts)?;
     Ok(Some(StoredChecksum {
         algorithm: to_kind(algorithm),
@@ -342,7 +348,7 @@ mod tests {
         // Nobody asked for a checksum, and a SHA cannot be combined.
         let made = assemble(&upload(None), &[asked(1)], vec![there(1, 1, sha)]).unwrap();
         assert!(made.checksums.is_empty());
-        // Parts of two algorithms have none in common.
+        // If the parts use different algorithms, the object gets no checksum.
         let mixed = vec![
             there(1, 5 * MIB, ChecksumAlgorithm::Crc32),
             there(2, 1, ChecksumAlgorithm::Crc64Nvme),

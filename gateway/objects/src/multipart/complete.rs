@@ -34,9 +34,9 @@ use std::collections::HashSet;
 pub struct CompleteOptions {
     /// The parts, in ascending order.
     pub parts: Vec<CompletePart>,
-    /// What must hold for the object that is replaced.
+    /// The condition that the key's current object must meet.
     pub condition: WriteCondition,
-    /// What must hold for the new object.
+    /// The size and checksums that the client expects the new object to have.
     pub expected: ExpectedObject,
     /// The customer's key. Without it, an object with SSE-C gets no checksum.
     pub encryption: EncryptionRequest,
@@ -61,13 +61,14 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let state = self.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
-            // Checked first: a retry must not fail because an earlier try succeeded.
+            // This comes before all other checks, because a retry must not fail just because an earlier try succeeded.
             return self.earlier_completion(Some(&state), id, options).await;
         };
         options.expected.check_upload(upload)?;
         let cipher = self
             .upload_cipher(upload, &options.encryption, KeyUse::Checksums)
             .await?;
+
         let (mut listed, mut stored) = (Cow::from(&options.parts), self.all_parts(id).await?);
         stored.retain(|it| upload.has_key_of(&it.part));
         let digests = part_digests(&options.parts, &stored);
@@ -78,17 +79,19 @@ impl ObjectHandle<'_> {
             if !options.expected.checksums.is_empty() {
                 return Err(kms_failure(KmsError::CustomerKeyRequired));
             }
-            // Each part was verified when it arrived, and its ETag identifies it.
+            // Without the SSE-C key, the parts' checksums cannot be compared. That is safe: each part was verified when it
+            // arrived, and its ETag identifies it.
             listed
                 .to_mut()
                 .iter_mut()
                 .for_each(|part| part.checksum = None);
         }
+
         let mut assembled = match assemble(upload, &listed, stored, self.objects.part_bytes_min) {
             Ok(assembled) => assembled,
             Err(error) => {
-                // Parts are cleared once their upload ends, perhaps with this same list, so we may have read leftovers. If the
-                // upload is still open, it was open while its parts were read, and the error stands.
+                // A concurrent request may have ended the upload, perhaps with this same list, and cleared its parts while we
+                // read them. So the error stands only if the upload is still open.
                 let state = self.state().await?;
                 if state.has_open(id) {
                     return Err(error.into());
@@ -96,14 +99,17 @@ impl ObjectHandle<'_> {
                 return self.earlier_completion(Some(&state), id, options).await;
             }
         };
+
         options.expected.check_object(&assembled)?;
-        // The commit checks it again. Here it can still get its own status, which SDKs do not mistake for a transient fault.
+        // The commit checks the condition again, but status 200 may have been sent by then. SDKs take an error inside a 200 for a
+        // transient fault, so fail now if possible.
         check_condition(&options.condition, Some(&state), self.key)?;
-        // The bytes of the parts are counted already.
+        // The parts' bytes already count towards the quota.
         let exact = usage_delta(self.bucket.versioning, Some(&state), 0);
         self.precheck_quota(UsageDelta::of_object(0), async { Some(exact) })
             .await?;
         self.actor.on_accepted();
+
         let checksums = assembled.checksums.clone();
         let of_parts = assembled
             .list
@@ -113,6 +119,7 @@ impl ObjectHandle<'_> {
         for checksums in of_parts.chain([&mut assembled.checksums]) {
             cipher.seal_checksums(checksums, self.coordinator().environment());
         }
+
         let mut result = self
             .commit_completion(upload, assembled, digests, options)
             .await?;
@@ -133,6 +140,7 @@ impl ObjectHandle<'_> {
             .coordinator()
             .body_place(&owner, assembled.list, upload.key())
             .await?;
+
         let mut head = ObjectHead {
             size: assembled.size,
             etag: assembled.etag,
@@ -150,6 +158,7 @@ impl ObjectHandle<'_> {
             },
             chunks,
         };
+
         let invocation = self
             .invocation()
             .with_condition(&options.condition)
@@ -157,7 +166,7 @@ impl ObjectHandle<'_> {
             .with(&completion.parts_digest)
             .digest();
         let operation = self.coordinator().operation(invocation);
-        // The parts' chunks belong to the upload, which stays open if this fails.
+        // A failed commit must not delete the parts' chunks, because the upload stays open.
         let pending = PendingChunks {
             body: None,
             list: Some(list),
@@ -170,6 +179,7 @@ impl ObjectHandle<'_> {
                 pending,
             )
             .await?;
+
         if let Proposed::Refused(state) = &committed.outcome {
             let object = self.in_bucket(committed.reloaded.as_deref());
             return object
@@ -179,7 +189,8 @@ impl ObjectHandle<'_> {
         self.result_of_commit(&committed, &completion.object.head)
     }
 
-    /// The result for an upload that is not open.
+    /// Handles an upload that is not open. Repeats the result if it was completed with the same parts, or fails with
+    /// `NoSuchUpload`.
     async fn earlier_completion(
         &self,
         state: Option<&KeyState>,
@@ -196,7 +207,7 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// A head with everything that an object inherits from its upload.
+/// Builds object metadata with everything that an object inherits from its upload.
 pub(crate) fn inherited_head(upload: &OpenUpload, body: BodyPlace) -> ObjectHead {
     ObjectHead {
         version: Ballot::ZERO,
@@ -213,7 +224,7 @@ pub(crate) fn inherited_head(upload: &OpenUpload, body: BodyPlace) -> ObjectHead
     }
 }
 
-/// The digests of the listed parts, if each has kept them. `stored` is in ascending order.
+/// Returns the digests of the listed parts, or `None` if any part lacks them. `stored` must be sorted by part number.
 fn part_digests(asked: &[CompletePart], stored: &[ListedPart]) -> Option<Vec<PartDigests>> {
     let digests = asked.iter().map(|part| {
         let at = stored.binary_search_by_key(&part.number, |it| it.number);
@@ -222,7 +233,7 @@ fn part_digests(asked: &[CompletePart], stored: &[ListedPart]) -> Option<Vec<Par
     digests.collect()
 }
 
-/// The same list again is the same request.
+/// Hashes the client's list of parts, so that a repeated completion can be recognised.
 fn parts_digest_of(asked: &[CompletePart]) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new();
     for part in asked {

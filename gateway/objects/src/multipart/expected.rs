@@ -35,11 +35,12 @@ impl ExpectedObject {
         )))
     }
 
-    /// Size and checksum of the object, as the client expects them.
+    /// Checks the assembled object against the size and checksums that the client expects.
     pub(super) fn check_object(&self, made: &AssembledObject) -> Result<(), S3Error> {
         if let Some(size) = &self.size {
             check_size(size, made.size)?;
         }
+
         let shown = stored_checksums::to_document(&made.checksums, made.part_count);
         for (algorithm, promised) in &self.checksums {
             let computed = shown
@@ -108,6 +109,7 @@ mod tests {
             };
             expected.check_object(&made).map_err(|error| error.code)
         };
+
         let (crc, other) = (ChecksumAlgorithm::Crc32, ChecksumAlgorithm::Crc32c);
         assert_eq!(check("7", crc, "AAAAAA==-2"), Ok(()));
         assert_eq!(check("7", crc, "AAAAAA=="), Ok(()));
@@ -137,6 +139,7 @@ mod tests {
             };
             expected.check_upload(&upload).map_err(|error| error.code)
         };
+
         let composite = Some((ChecksumKind::Crc32, true));
         assert_eq!(mode(composite, ChecksumType::Composite), Ok(()));
         assert_eq!(

@@ -1,7 +1,8 @@
 //! Lets the first part of an upload decide its data key.
 //!
-//! A body has one data key, and a link has its source's. So a first part that is a copy gives the upload its source's key. Any other
-//! keeps the one that the upload was opened with. No part is sealed before that is chosen.
+//! All parts of a body share one data key, and a copy can share its source's stored bytes only under the source's key. So if the
+//! first part to arrive is a copy, the upload adopts its source's key. Otherwise the upload keeps the key that it was created
+//! with. No part is encrypted before this decision is committed.
 
 use crate::multipart::find_open;
 use crate::multipart::state::unchanged_body;
@@ -16,10 +17,10 @@ use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{KeyState, OpenUpload};
 use ringfort_wire::task::boxed;
 
-/// Decides an upload's key, unless another part has.
+/// The mutation that fixes an upload's data key, unless another part has already done so.
 struct DecideKey {
     upload: UploadId,
-    /// `None` keeps the upload's own key.
+    /// The copy source's key to adopt, or `None` to keep the upload's own key.
     adopted: Option<(StoredKey, KeyOrigin)>,
 }
 
@@ -52,7 +53,8 @@ impl Mutation for DecideKey {
 }
 
 impl ObjectHandle<'_> {
-    /// Proposes the key of a source, or else the upload's own. Returns the upload with the key that was chosen.
+    /// Fixes the upload's data key as `offered`, or as its own key if none is offered. Another part may have been first, so use
+    /// the key of the returned upload.
     #[boxed]
     pub(super) async fn decide_upload_key(
         &self,

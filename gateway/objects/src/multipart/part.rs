@@ -1,7 +1,8 @@
 //! Stores and finds the parts of an upload.
 //!
-//! Order: a linearizable read shows the upload open and its key decided, then chunks, then the part's own register. The chunks of a part, and of any
-//! part that it replaces, stay until the upload has ended.
+//! A part is stored in three steps. First, a linearizable read shows that the upload is open and its data key is fixed. Then the
+//! chunks are stored, and last the part's own register is written. The chunks of a part, and of any part that it replaces, stay
+//! until the upload has ended.
 
 use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
@@ -32,7 +33,7 @@ use ringfort_types::manifest::{
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// Parts asked for at once.
+/// How many parts one listing call asks for.
 const PARTS_PER_PAGE: usize = 1_000;
 
 /// Sets or clears the register of a part.
@@ -40,7 +41,7 @@ pub(crate) struct PartMutation<'a> {
     pub(crate) upload: UploadId,
     pub(crate) number: u16,
     pub(crate) part: Option<&'a PartHead>,
-    /// The parts of a hidden upload count towards no quota, until their object does.
+    /// Whether the part belongs to an internal, hidden upload. Such parts count towards quotas only once they become an object.
     pub(crate) is_hidden: bool,
 }
 
@@ -68,7 +69,8 @@ impl Mutation for PartMutation<'_> {
         match self.part {
             Some(part) => {
                 if state.would_forget_chunks() {
-                    // Nothing could count those chunks, so no limit on bytes allows this.
+                    // The part was replaced so often that its register would stop tracking the oldest chunks. Their bytes could
+                    // not be counted any more, so refuse the write if any byte quota applies.
                     round.reservation.check(UsageDelta::of_bytes(u64::MAX))?;
                 }
                 round.reservation.reserve(UsageDelta::of_bytes(part.size))?;
@@ -80,6 +82,7 @@ impl Mutation for PartMutation<'_> {
             None if state.part.is_some() => state.clear(),
             None => return Ok(None),
         }
+
         Ok(Some(Change::Write {
             state,
             body: InlineBody::None,
@@ -124,6 +127,7 @@ impl ObjectHandle<'_> {
         let size = range.end - range.start;
         check_copy_size(size)?;
         let cipher = self.admit_part(upload, encryption, size).await?;
+
         let mut links = self.link_source(source, &upload.extensions).await?;
         let key = source.body_key().map(BodyKey::stored);
         let is_alike = key.is_some_and(|key| cipher.protects_like(key));
@@ -135,6 +139,7 @@ impl ObjectHandle<'_> {
         if links.is_ok() && cipher.data_key() != source.body_key().map(BodyKey::data_key) {
             links = Err(MoveReason::UploadKey);
         }
+
         let (body_options, algorithm) = (part_options(&upload, &cipher), part_algorithm(&upload));
         let written = self
             .copy_body(body_options, (source, links), range, algorithm)
@@ -142,7 +147,7 @@ impl ObjectHandle<'_> {
         self.commit_part(&upload, number, &cipher, written).await
     }
 
-    /// At most `limit` parts with a number above `after`, and whether more follow.
+    /// Returns at most `limit` parts with a number above `after`, and whether more follow.
     #[boxed]
     pub async fn list_parts(
         &self,
@@ -195,7 +200,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// A part of an open upload, as an object made of that part alone.
+    /// Finds a part of an open upload, and presents it as an object so that it can be read like one.
     #[boxed]
     pub async fn find_part(
         &self,
@@ -215,6 +220,7 @@ impl ObjectHandle<'_> {
         let Some(part) = part.filter(|it| upload.has_key_of(it)) else {
             return Ok(None);
         };
+
         let body = BodyPlace::chunks(
             BodyList {
                 chunks: part.chunks,
@@ -251,7 +257,8 @@ impl ObjectHandle<'_> {
         Ok(cipher)
     }
 
-    /// The upload and its cipher once its key is decided. `offered` is the key of a source that the part could link to.
+    /// Fixes the upload's data key if this is its first part, and returns the resulting upload and cipher. `offered` is the key
+    /// of a copy source whose stored bytes the part could share.
     #[boxed]
     async fn decided(
         &self,
@@ -268,7 +275,7 @@ impl ObjectHandle<'_> {
         Ok((upload, cipher))
     }
 
-    /// Whether a part keeps what a later copy of it answers with.
+    /// Whether to store a part's digests, so that a later copy of the part need not read it to compute them.
     fn keeps_digests(&self, cipher: &BodyCipher) -> bool {
         self.coordinator().may_link() && !cipher.hides_digests
     }
@@ -292,6 +299,7 @@ impl ObjectHandle<'_> {
         cipher.seal_checksums(&mut part.checksums, self.coordinator().environment());
         part.set_crc64(digests.crc64.filter(|_| self.keeps_digests(cipher)));
         upload.mark_part(&mut part);
+
         let mut mutation = PartMutation {
             upload: upload.id,
             number,
@@ -306,6 +314,7 @@ impl ObjectHandle<'_> {
         let committed = self
             .commit(&operation, &WriteCondition::None, &mut mutation, chunks)
             .await;
+
         match committed.map(|committed| committed.outcome) {
             Ok(Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. }) => {
                 let modified_ms = state.part.map_or(0, |stored| stored.modified_ms);
@@ -316,7 +325,7 @@ impl ObjectHandle<'_> {
                 })
             }
             Ok(Proposed::Refused(_)) => Err(ErrorCode::InternalError.into()),
-            // The bucket is gone, and the upload with it, whether or not another one has its name.
+            // The bucket was deleted, and the upload with it, even if a new bucket now has the same name.
             Err(
                 OperationError::BucketChanged
                 | OperationError::Refused(S3Error {

@@ -4,17 +4,17 @@ use ringfort_coordinator::InlineBody;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
 
-/// How much a key's open uploads may add to its value: every write of the key rewrites them, on each replica. Enough for about
-/// 300 without metadata, or three of the largest.
+/// The most bytes that open uploads may add to a key's value. Every write of the key writes them again, on each replica. This
+/// allows about 300 uploads without metadata, or three with the largest possible metadata.
 const OPEN_BYTES_MAX: usize = 32 << 10;
 
-/// How long an ended upload is remembered, for the answers to retries.
+/// How long a key remembers an ended upload, in order to answer retries.
 const ENDED_KEPT_MS: u64 = EndedUpload::KEPT_MS;
 
-/// And how many of them.
+/// The most ended uploads that a key remembers.
 const ENDED_MAX: usize = 64;
 
-/// Forgets ended uploads that are old, or too many.
+/// Forgets the ended uploads that are too old, and the oldest ones beyond `ENDED_MAX`.
 pub(crate) fn trim_ended(state: &mut KeyState, now_ms: u64) {
     state
         .ended
@@ -23,7 +23,8 @@ pub(crate) fn trim_ended(state: &mut KeyState, now_ms: u64) {
     state.ended.drain(..surplus);
 }
 
-/// Whether a key may have these open uploads, the last of which is new. Existing ones continue, however many there are.
+/// Whether these open uploads, including a new one, fit into a key's value. Only new uploads are refused; existing ones continue
+/// even above the limit.
 pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     let alone = KeyState {
         uploads: with_one_more.to_vec(),
@@ -32,7 +33,7 @@ pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     alone.encode().len() <= OPEN_BYTES_MAX
 }
 
-/// The inline body for an unchanged head; a key without an object has none to keep.
+/// Returns the inline body for a write that leaves the key's object unchanged: keep it, if the key has an object.
 pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     if state.head.is_some() {
         InlineBody::Keep
@@ -41,7 +42,8 @@ pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     }
 }
 
-/// The uploads that a write has ended. The chosen round may be an earlier one, which selected fewer than the last.
+/// Returns the uploads that a write has ended, by comparing the states before and after it. The caller cannot just remember what
+/// it last selected: the committed value may come from an earlier round, which selected fewer uploads.
 pub fn ended_between<'a>(
     before: &'a KeyState,
     after: &'a KeyState,
@@ -93,7 +95,7 @@ mod tests {
         }
     }
 
-    /// Whoever may begin uploads would else decide how much each write of the key writes, for everybody.
+    /// Without this limit, anyone who may start uploads could make every write of the key arbitrarily large.
     #[test]
     fn open_uploads_are_bounded_by_what_they_add_to_each_write_of_their_key() {
         assert!(uploads_fit(&vec![open(0); 300]));

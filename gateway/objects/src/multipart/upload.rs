@@ -22,13 +22,14 @@ pub struct UploadOptions {
     pub headers: ObjectHeaders,
     /// The object's storage class, tags, lock and ACL.
     pub labels: Extensions,
-    /// The encryption of all parts, unless they are to get the bucket's default.
+    /// The requested encryption of all parts. If it names none, the bucket's default applies.
     pub encryption: EncryptionRequest,
     /// The checksum of the object and its parts.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
-    /// The account that opens it.
+    /// The account that opens the upload.
     pub initiator: String,
-    /// What the caller keeps with the upload. It does not distinguish retries, and the object does not inherit it.
+    /// Extra data that the caller stores with the upload. It plays no part in recognising retries, and the object does not
+    /// inherit it.
     pub annotations: Extensions,
 }
 
@@ -47,6 +48,7 @@ impl ObjectHandle<'_> {
             .with_labels(&options.labels)
             .with_encryption(&options.encryption)
             .digest();
+
         let initiated_ms = self.now_ms();
         let mut upload = OpenUpload {
             id: new_upload_id(initiated_ms, self.coordinator().environment().random_id()),
@@ -64,6 +66,7 @@ impl ObjectHandle<'_> {
                 .concat()
                 .into(),
         };
+
         let cipher = self.new_cipher(&options.encryption, None).await?;
         cipher.set_label(&mut upload.extensions);
         if let Some(key) = &cipher.key {
@@ -72,6 +75,7 @@ impl ObjectHandle<'_> {
                 upload.set_key_origin(Some(KeyOrigin::Undecided));
             }
         }
+
         let state = match self
             .commit_unconditional(invocation, KeyMutation::OpenUpload(&upload))
             .await?
@@ -105,7 +109,7 @@ impl ObjectHandle<'_> {
         Ok(open.ok_or_else(|| no_such_upload(&id.to_string()))?)
     }
 
-    /// Ends an upload and frees its parts. A concurrent completion competes in the same round.
+    /// Aborts an upload and frees its parts. A concurrent completion changes the same register, so only one of the two succeeds.
     #[boxed]
     pub async fn abort_upload(&self, id: UploadId) -> Result<(), OperationError> {
         let invocation = self.invocation().with(&id.0).digest();

@@ -53,13 +53,14 @@ impl Neg for UsageDelta {
 /// The ledger of one bucket or account.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The last count; `None`: no count has succeeded yet.
+    /// The result of the last successful count, or `None` if there has been none.
     counted: Option<Usage>,
-    /// What was written since that count began. The count may include some of it, so this errs on the high side.
+    /// What this gateway has written since the last successful count began. The count may include some of it, so the total errs
+    /// on the high side.
     since: UsageDelta,
     /// The part of `since` that was written after the count in progress began.
     during: UsageDelta,
-    /// What writes in progress will add.
+    /// The usage reserved by writes in progress.
     open: UsageDelta,
     began: Option<Instant>,
 }
@@ -71,7 +72,7 @@ impl Ledger {
         self.during = UsageDelta::default();
     }
 
-    /// Records the result of the count; `None`: it failed.
+    /// Records the result of the count. Pass `None` if it failed.
     pub(super) fn end(&mut self, counted: Option<Usage>) {
         if counted.is_some() {
             self.counted = counted;
@@ -185,7 +186,7 @@ mod tests {
         assert!(ledger.fits(QUOTA, UsageDelta::of_object(20)));
         assert!(!ledger.fits(QUOTA, UsageDelta::of_object(21)));
         ledger.begin(Instant::now());
-        // Nobody could tell: what was known before stands.
+        // A failed count leaves the previous figures in place.
         ledger.end(None);
         assert!(!ledger.fits(QUOTA, UsageDelta::of_object(21)));
         ledger.record(-UsageDelta::of_object(30));

@@ -1,8 +1,8 @@
 //! Enforces the quotas of buckets and of the accounts that own them.
 //!
 //! The storage nodes count the usage. While there are writes, a gateway asks them every few seconds and adds its own writes
-//! (`ledger`). Before it refuses a write, it asks once more, so that it sees room freed through another gateway. A write reserves
-//! its room in the round that decides it, based on the value that it replaces.
+//! (`ledger`). Before it refuses a write, it asks once more, in case another gateway has freed space. A write reserves its space
+//! during its commit, when the object that it replaces is known.
 
 mod ledger;
 
@@ -34,20 +34,20 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many buckets and accounts are remembered.
 const CACHE_ENTRIES_MAX: usize = 10_000;
 
-/// Who has a quota.
+/// The bucket or account that a quota applies to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum QuotaScope {
     Bucket(BucketId),
     Account(String),
 }
 
-/// What is known about a holder.
+/// The known usage of one bucket or account.
 #[derive(Debug, Default)]
 struct ScopeUsage {
     ledger: Mutex<Ledger>,
     /// Locked during a count.
     counting: tokio::sync::Mutex<()>,
-    /// An account's buckets that this gateway has written to, and when. The cached list may not have them yet.
+    /// For an account: the buckets that this gateway has written to, and when. The cached list of buckets may not have them yet.
     written_to: Mutex<HashMap<BucketId, (BucketRef, Instant)>>,
 }
 
@@ -58,7 +58,7 @@ struct CachedQuota {
     at: Instant,
 }
 
-/// All buckets.
+/// A cached list of all buckets.
 #[derive(Clone)]
 struct BucketListing {
     began: Instant,
@@ -100,7 +100,7 @@ impl Quotas {
         })
     }
 
-    /// The room for a write in a bucket.
+    /// Returns an empty reservation against the quotas of a bucket and its owner.
     pub(crate) async fn reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
         if self.catalog.supports(ExtensionTag::QUOTA) {
@@ -123,8 +123,9 @@ impl Quotas {
                 }
             }
         }
+
         for limit in &limits {
-            // Boxed: most writes have no quota, and need no room for this future.
+            // Box this large future, so that the many writes without a quota do not carry it.
             Box::pin(self.refresh(limit)).await;
         }
         QuotaReservation {
@@ -161,7 +162,7 @@ impl Quotas {
     fn held(&self, holder: &QuotaScope) -> Arc<ScopeUsage> {
         let mut all = self.held.lock();
         if all.len() >= CACHE_ENTRIES_MAX && !all.contains_key(holder) {
-            // Evict only those with no writes in progress; the others would lose their reservations.
+            // Evict only entries without writes in progress, because those writes would lose their reservations.
             all.retain(|_, held| Arc::strong_count(held) > 1);
         }
         Arc::clone(all.entry(holder.clone()).or_default())
@@ -174,7 +175,7 @@ impl Quotas {
         match known {
             Some(known) if known.at.elapsed() < CACHE_TTL => known.quota,
             Some(known) => {
-                // Mark it fresh, so that the next writes do not start lookups too.
+                // Mark the stale entry as fresh, so that the next writes do not start lookups too.
                 self.cache_quota(account, known.quota);
                 let (quotas, account) = (Arc::clone(self), account.to_owned());
                 spawn_boxed(async move { quotas.look_up(&account).await });
@@ -183,7 +184,7 @@ impl Quotas {
             None => {
                 let looked_up = timeout(LOOKUP_TIMEOUT, self.look_up(account)).await;
                 let quota = looked_up.unwrap_or_default();
-                // Cache it even if nobody answered, so that the next writes do not wait too.
+                // Cache the result even if the lookup timed out, so that the next writes do not wait too.
                 self.cache_quota(account, quota);
                 quota
             }
@@ -212,7 +213,8 @@ impl Quotas {
         accounts.insert(account.to_owned(), CachedQuota { quota, at });
     }
 
-    /// The total usage of an account's buckets. All accounts share one cached list of buckets. `None`: it is not known yet.
+    /// Returns the total usage of an account's buckets, or `None` if it is not known yet. All accounts share one cached list of
+    /// buckets.
     async fn account_usage(
         &self,
         account: &str,
@@ -234,6 +236,7 @@ impl Quotas {
             }
         };
         drop(listed);
+
         let owned = buckets.iter().filter(|bucket| bucket.owner == account);
         let mut references: Vec<BucketRef> = owned.map(|bucket| bucket.reference).collect();
         references.extend(held.written_since(began));
@@ -242,7 +245,7 @@ impl Quotas {
         Ok(usage_of(&self.catalog, &references).await)
     }
 
-    /// Has the nodes count if that is due. Waits for the result only if there is no recent count.
+    /// Asks the storage nodes for the usage if the last count is stale. Waits for the result only if there is no recent count.
     async fn refresh(self: &Arc<Self>, limit: &QuotaLimit) {
         let (is_known, is_due) = {
             let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
@@ -262,7 +265,7 @@ impl Quotas {
         }
     }
 
-    /// Counts again, unless a count began within `good_for`, possibly while this one waited for its turn.
+    /// Counts the usage again, unless another count began within the last `good_for` or while this call waited for the lock.
     async fn count(&self, limit: &QuotaLimit, good_for: Duration) {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
@@ -275,6 +278,7 @@ impl Quotas {
             }
             ledger.begin(now);
         }
+
         let counted = match &limit.holder {
             QuotaScope::Bucket(_) => {
                 let usage = self.catalog.coordinator().usage(&[limit.bucket]).await;
@@ -293,7 +297,8 @@ impl Quotas {
 }
 
 impl ScopeUsage {
-    /// The buckets that a listing begun at this time may have missed. Forgets the others.
+    /// Returns the buckets written to since `listed_at`, which a listing from that time may have missed. Forgets the other
+    /// buckets.
     fn written_since(&self, listed_at: Instant) -> Vec<BucketRef> {
         let mut written_to = self.written_to.lock();
         written_to.retain(|_, (_, at)| *at >= listed_at);
@@ -301,7 +306,7 @@ impl ScopeUsage {
     }
 }
 
-/// The total usage of these buckets; `None`: it is not known yet.
+/// Returns the total usage of these buckets, or `None` if it is not known yet.
 async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
     let mut sum = Usage::default();
     for usage in catalog.coordinator().usage(buckets).await {
@@ -343,7 +348,7 @@ impl QuotaReservation {
         Ok(())
     }
 
-    /// Keeps the room of a write that has happened, or may have.
+    /// Turns the reservation into recorded usage if the write was applied, or may have been.
     pub(crate) fn keep_if<S, R>(&self, done: &Result<Proposed<S, R>, WriteError>) {
         let is_written = matches!(
             done,
@@ -435,6 +440,7 @@ mod tests {
         catalog.set_account_quota("root", quota).await.unwrap();
         let quotas = Quotas::new(catalog.clone());
         let sharing = Sharing::new(ObjectOwnership::default(), "root");
+
         for (name, has_room) in [("first", true), ("second", false)] {
             let name = BucketName::parse(name).unwrap();
             catalog

@@ -1,4 +1,4 @@
-//! Copies an object of a snapshot into the closed bucket of a clone.
+//! Copies an object from a snapshot into a new bucket, the clone, which is closed to clients until it is filled.
 
 use super::key::Rewind;
 use crate::quota::UsageDelta;
@@ -12,7 +12,7 @@ use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 
-/// The labels that describe the object itself. Its ACL, its lock and what replication has noted belong to its bucket.
+/// The labels that a cloned object inherits. Its ACL, lock and replication state only make sense in the original bucket.
 const INHERITED: [ExtensionTag; 3] = [
     ExtensionTag::STORAGE_CLASS,
     ExtensionTag::TAGS,
@@ -36,7 +36,7 @@ impl Actor for Cloner {
 }
 
 impl Objects {
-    /// Gives `clone` the object that `snapshot` shows under `key`, unless an earlier attempt has.
+    /// Copies the object that `snapshot` shows under `key` into `clone`, unless an earlier attempt has done so.
     #[boxed]
     pub async fn clone_object(
         &self,
@@ -49,23 +49,26 @@ impl Objects {
         if to.state().await?.head.is_some() {
             return Ok(());
         }
+
         let source = from.unarchived(from.find(None, true).await?).await?;
         let usage = UsageDelta::of_object(source.head.size);
         to.precheck_quota(usage, async move { Some(usage) }).await?;
         let (mut object, chunks) = to.duplicate_version(from, source).await?;
+
         let mut inherited = Extensions::new();
         for tag in INHERITED {
             let label = object.head.extensions.bytes(tag);
             inherited.set_bytes(tag, label.map(<[u8]>::to_vec));
         }
         object.head.extensions = inherited;
+
         let owner = Some(object.head.owner);
         let mut first = Rewind {
             object: Some(object),
             after: None,
         };
         match to.commit_owned(owner, &mut first, chunks).await {
-            // A gateway that has lost the lease may still have copied it.
+            // The object exists by now. A gateway that has lost the job's lease may still have copied it.
             Err(OperationError::Refused(error)) if error.code == ErrorCode::PreconditionFailed => {
                 Ok(())
             }

@@ -1,19 +1,19 @@
-//! How far a rewind has got. Its client keeps this between pages.
+//! The progress of a rewind. The client passes it back with each request for the next page.
 
 use ringfort_types::extensions::encode;
 use serde::{Deserialize, Serialize};
 
 const SEPARATOR: char = '\u{1}';
 
-/// A walk over the keys.
+/// One of the passes that a rewind makes over the keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pass {
     /// Changes nothing, and stops the rewind if its copies exceed a quota or the free space.
     Check,
-    /// Brings objects back. A preview has only this pass, for all keys.
+    /// Makes earlier versions current again by copying them. A preview has only this pass, which then covers all keys.
     #[default]
     Copies,
-    /// Deletes the objects that did not exist then.
+    /// Adds delete markers for the objects that did not exist at the target time.
     Markers,
 }
 
@@ -33,14 +33,15 @@ pub(super) struct RewindCursor {
 ringfort_pins::pin!("rewind-cursor", types: [RewindCursor]);
 
 impl RewindCursor {
-    /// An older release takes the text for a key, and rewinds all keys after it.
+    /// Encodes the cursor as text. An older release reads that text as a key, and rewinds all keys after it. So the text begins
+    /// with the last key that has been through all passes.
     pub(super) fn encode(&self) -> String {
         let done = self.after.as_deref().filter(|_| self.pass == Pass::Markers);
         let state = hex::encode(encode(self));
         format!("{}{SEPARATOR}{state}", done.unwrap_or_default())
     }
 
-    /// A plain key comes from such a release.
+    /// Decodes a cursor. Also accepts a plain key, which is what older releases use as their cursor.
     pub(super) fn decode(text: &str) -> Self {
         let state = text.rsplit_once(SEPARATOR);
         let own = state.and_then(|it| postcard::from_bytes(&hex::decode(it.1).ok()?).ok());

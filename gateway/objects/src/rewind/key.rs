@@ -18,13 +18,14 @@ use ringfort_types::labels::storage_class;
 use ringfort_types::locks::set_lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
-/// The version that a client wrote, and of which this one is a copy. Equal ETags would not show equal metadata or encryption.
+/// Marks a copy with the id of the original version, so that a repeated rewind recognises it. Comparing ETags would miss
+/// differences in metadata or encryption.
 const REWOUND_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
 
 #[cfg(test)]
 ringfort_pins::pin!("restored-from", extensions: [REWOUND_FROM]);
 
-/// What became of a key.
+/// The result of rewinding one key.
 pub(super) enum KeyOutcome {
     Unchanged,
     Changed {
@@ -32,7 +33,7 @@ pub(super) enum KeyOutcome {
         /// The date of the new version; `None` in a preview.
         modified_ms: Option<u64>,
     },
-    /// It was left alone, because its version of that time is gone.
+    /// The key was left alone, because its version from the target time no longer exists.
     Gone(&'static str),
 }
 
@@ -55,6 +56,7 @@ impl ObjectHandle<'_> {
             Past::Known(then) => then,
             Past::Gone(reason) => return Ok(KeyOutcome::Gone(reason)),
         };
+
         let source = match then.filter(|it| it.object.is_some()) {
             Some(then) if Some(then.position) == newest => return Ok(KeyOutcome::Unchanged),
             Some(then) => {
@@ -64,6 +66,8 @@ impl ObjectHandle<'_> {
             None if current.is_none() => return Ok(KeyOutcome::Unchanged),
             None => None,
         };
+
+        // An earlier rewind may already have made a copy of this version current.
         if let Some((source, current)) = source.as_ref().zip(current)
             && source.head.etag == current.etag
             && self
@@ -74,6 +78,7 @@ impl ObjectHandle<'_> {
         {
             return Ok(KeyOutcome::Unchanged);
         }
+
         let change = KeyChange {
             key: self.key.to_string(),
             version_id: source.as_ref().map(|it| it.version.as_str().to_owned()),
@@ -89,7 +94,7 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Returns its date.
+    /// Adds a copy of `source`, or a delete marker if it is `None`. Returns the date of the new version.
     async fn add_version(
         &self,
         source: Option<ObjectVersion>,
@@ -116,7 +121,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// The source of a copy that clients can read at once. The class of a tier would send it straight back there.
+    /// Removes the storage class from `source` if it is that of a tier (a remote store), so that clients can read a copy of it at
+    /// once. Otherwise the copy would be moved straight back to the tier.
     pub(super) async fn unarchived(
         &self,
         mut source: ObjectVersion,
@@ -128,7 +134,7 @@ impl ObjectHandle<'_> {
         Ok(source)
     }
 
-    /// Copies the stored bytes, so it needs no key, not even with SSE-C. The lock stays with the source.
+    /// Prepares a copy of a version, without its lock. The ciphertext is copied, so no key is needed, not even with SSE-C.
     pub(crate) async fn copy_version(
         &self,
         source: ObjectVersion,
@@ -160,7 +166,7 @@ fn origin(head: &ObjectHead) -> Ballot {
 /// Adds an object or a delete marker, unless a client has written meanwhile.
 pub(super) struct Rewind {
     pub(super) object: Option<NewObject>,
-    /// The version that must still be the newest; `None`: the key must have none.
+    /// The version that must still be the key's newest. If `None`, the key must have no versions.
     pub(super) after: Option<Ballot>,
 }
 

@@ -1,7 +1,7 @@
-//! Makes the keys of a versioned bucket show what they showed at an earlier time or in a snapshot, a page at a time.
+//! Rewinds a versioned bucket to an earlier time or to a snapshot, one page of keys at a time.
 //!
-//! It only adds versions, so a second rewind undoes it. Repeating a page changes nothing. A key whose version of that time
-//! is gone is named and left alone.
+//! A rewind only adds versions, so a second rewind can undo it. Repeating a page changes nothing. If a key's version from that
+//! time no longer exists, the key is reported and left alone.
 
 mod clone;
 mod cursor;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Its new versions are copies.
+/// The actor of a rewind. Events report its new versions as CopyObject.
 struct Rewinder;
 
 impl Actor for Rewinder {
@@ -45,8 +45,8 @@ const UNKNOWN_SPACE: &str =
     "the free space is unknown, so the copies may not fit: see `ringfort status`";
 
 impl Objects {
-    /// Rewinds the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
-    /// Only the first page needs `free_bytes`.
+    /// Rewinds the next page of keys, and starts no further keys once `budget` has passed. A key that fails does not stop the
+    /// others. Only the first page needs `free_bytes`.
     #[boxed]
     pub async fn rewind_page(
         &self,
@@ -61,6 +61,7 @@ impl Objects {
         if let Some(it) = pinned {
             self.catalog.pin_snapshot(bucket, it, &reader, true).await?;
         }
+
         let room = self.quotas().fresh_reservation(bucket).await;
         let mut cursor =
             (request.after.as_deref()).map_or_else(RewindCursor::default, RewindCursor::decode);
@@ -74,6 +75,7 @@ impl Objects {
         if request.after.is_none() && !request.is_preview && lack((i64::MAX, i64::MAX)).is_some() {
             cursor.pass = Pass::Check;
         }
+
         let (mut page, is_first) = (BucketRestorePage::default(), cursor.after.is_none());
         let (all, after) = (bucket.with_hidden(), cursor.after.as_deref());
         let listed = self.histories(&all, &request.prefix, after).await?;
@@ -86,6 +88,7 @@ impl Objects {
                 page.fail(key, why.to_owned(), false);
                 return Ok(page);
             }
+
             match cursor.pass {
                 _ if !is_over => {}
                 Pass::Check => cursor.pass = Pass::Copies,
@@ -94,12 +97,13 @@ impl Objects {
                 }
                 Pass::Copies | Pass::Markers => break,
             }
-            // A listing of all keys serves the next pass too.
+            // If this one listing covered all keys, run the next pass on it right away. Otherwise the page ends here.
             if !(is_first && is_over) {
                 page.next = Some(cursor.encode());
                 return Ok(page);
             }
         }
+
         if request.is_preview {
             let unknown = free_bytes.is_none().then_some(UNKNOWN_SPACE);
             page.total_bytes = u64::try_from(cursor.copies.1).ok();
@@ -114,7 +118,8 @@ impl Objects {
         Ok(page)
     }
 
-    /// Does the cursor's pass for listed keys. `cursor.after` becomes `None` at the end of the pass. Returns the last key that changes.
+    /// Runs the cursor's current pass over the listed keys. Sets `cursor.after` to `None` at the end of the pass. Returns the
+    /// last key that the pass changes, or would change.
     async fn rewind_keys(
         &self,
         (bucket, request): (&Bucket, &BucketRestoreRequest),
@@ -127,6 +132,7 @@ impl Objects {
             snapshot_of(bucket, request).map_or(Moment::Date(request.to_ms), Moment::Snapshot);
         let (mut keys, is_last) = (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
         keys.retain(|it| request.is_preview || it.object_at(then).is_none() == is_last);
+
         let (mut request, began) = (request.clone(), Instant::now());
         request.is_preview |= cursor.pass == Pass::Check;
         let results = stream::iter(0..keys.len())
@@ -135,11 +141,13 @@ impl Objects {
             .buffered(KEYS_AT_ONCE)
             .boxed();
         let results: Vec<_> = results.collect().await;
+
         let last = match results.len() < keys.len() {
             true => keys[..results.len()].last().copied(),
             false => listed.keys.last().filter(|_| listed.is_truncated),
         };
         cursor.after = last.map(|it| it.key.to_string());
+
         let mut changed = None;
         for (history, result) in keys.iter().zip(results) {
             if let Ok(KeyOutcome::Changed { change, .. }) = &result {
@@ -148,6 +156,7 @@ impl Objects {
                 *bytes = bytes.saturating_add_unsigned(change.bytes);
                 changed = Some(change.key.clone());
             }
+
             let key = history.key.to_string();
             match result {
                 _ if cursor.pass == Pass::Check => {}
@@ -172,7 +181,7 @@ impl Objects {
         changed
     }
 
-    /// Goes on if the bucket's settings change, as they may well during an incident.
+    /// Rewinds one key. Retries if the bucket's settings change, which is likely during an incident.
     async fn rewind_key(
         &self,
         bucket: &Bucket,
@@ -191,6 +200,7 @@ impl Objects {
                 Err(OperationError::BucketChanged) => {}
                 result => return result,
             }
+
             let current = self.catalog.bucket_fresh(&bucket.name).await?;
             let current = current
                 .filter(|it| it.reference.id == bucket.reference.id)
@@ -201,8 +211,9 @@ impl Objects {
         Err(OperationError::BucketChanged)
     }
 
-    /// Whether the bucket's history begins before that time. Imported versions and replicas can be older than their bucket, so it
-    /// looks for one until `budget` is over. A rewind to an earlier time would hide every object.
+    /// Whether the bucket's history reaches back to the request's time. A rewind to an earlier time would hide every object.
+    ///
+    /// Imported and replicated versions can be older than their bucket, so this searches for such a version for up to `budget`.
     #[boxed]
     pub async fn reaches_back(
         &self,
@@ -213,6 +224,7 @@ impl Objects {
         if request.snapshot.is_some() || request.to_ms >= bucket.created_ms {
             return Ok(true);
         }
+
         let (began, mut after) = (Instant::now(), None::<String>);
         loop {
             let page = self
@@ -233,7 +245,7 @@ impl Objects {
         }
     }
 
-    /// Checks that the bucket can be rewound to that time or snapshot.
+    /// Checks that the bucket can be rewound to the request's time or snapshot.
     pub fn check_rewind(
         &self,
         bucket: &Bucket,

@@ -7,9 +7,9 @@ use ringfort_types::history_gaps::HistoryGaps;
 
 /// What a key showed at some time.
 pub(crate) enum Past<'a> {
-    /// This object or delete marker, or nothing.
+    /// The object or delete marker that was current, or `None` if the key did not exist.
     Known(Option<&'a HistoryEntry>),
-    /// A version that no longer exists, or may have. The text tells the operator which.
+    /// The version of that time was removed, or may have been. The text explains this to the operator.
     Gone(&'static str),
 }
 
@@ -19,7 +19,10 @@ const UNVERSIONED: &str =
 const MAY_HAVE_EXPIRED: &str = "a lifecycle rule may have removed the version of that time";
 
 impl ObjectHandle<'_> {
-    /// `versions` is the key's history. It was listed before this call, so the key knows of every removal that it shows.
+    /// Finds the version that was current at `at_ms`.
+    ///
+    /// `versions` is the key's history. It must be listed before this call, so that the key's state, which is read here, records
+    /// every removal that affected the listing.
     pub(crate) async fn past<'v>(
         &self,
         versions: &'v [HistoryEntry],
@@ -28,11 +31,14 @@ impl ObjectHandle<'_> {
         let index = versions.iter().rposition(|it| it.modified_ms <= at_ms);
         let then = index.map(|index| &versions[index]);
         let survivor = then.map(|it| it.position);
+
         let state = self.state().await?;
         let gaps = state.history_gaps();
         if gaps.may_hide(survivor, at_ms) {
             return Ok(Past::Gone(REMOVED));
         }
+
+        // The following version records its predecessor, which shows whether a version between the two was removed.
         let Some(next) = versions.get(index.map_or(0, |index| index + 1)) else {
             return Ok(Past::Known(then));
         };
@@ -43,6 +49,7 @@ impl ObjectHandle<'_> {
             let read = coordinator.read_version(bucket, self.key, next.position);
             read.await?.ok_or_else(super::key::changed_meanwhile)?
         };
+
         let is_unproven = then.is_none() && !began_after(&gaps, at_ms, next.modified_ms);
         Ok(match holder.predecessor() {
             None => Past::Gone(UNVERSIONED),
@@ -54,7 +61,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Whether a rule is due for a version of this key, of any size and tags, that was replaced at that time.
+    /// Whether a lifecycle rule could by now have expired a version of this key that was replaced at `replaced_ms`, whatever its
+    /// size and tags.
     fn may_have_expired(&self, replaced_ms: u64) -> bool {
         let (day, key) = (self.objects.lifecycle_day(), self.key.as_str());
         self.bucket
@@ -65,8 +73,11 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether a key's record began after `at_ms`, and no later than its oldest remaining version. A record that began earlier shows
-/// that the key is older than that version. Its gaps then prove nothing, because an older release removes versions without adding one.
+/// Whether the key was created after `at_ms`: its record of removals began after that time, and no later than its oldest
+/// remaining version.
+///
+/// If the record began earlier, the key is older than that version. A lack of recorded removals then proves nothing, because
+/// older releases remove versions without recording it.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
 }

@@ -1,6 +1,6 @@
-//! Seals a version's body again under a fresh data key, reads it back, and swaps it in.
+//! Encrypts a version's body again with a fresh data key, reads it back, and swaps it in.
 //!
-//! Wrapping the old data key would not do: it lies bare in old segments and backups.
+//! Wrapping the old data key would not be enough, because that key remains unprotected in old log segments and backups.
 
 use super::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
@@ -22,7 +22,7 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Far below `--orphan-age`, after which an open rewrite expires.
+/// How often a running rewrite is renewed. This is far below `--orphan-age`, after which an open rewrite expires.
 const RENEW_EVERY: Duration = Duration::from_secs(15);
 
 /// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
@@ -32,16 +32,16 @@ pub struct StagedBody {
     /// The version as it will be stored.
     pub new: ObjectHead,
     pub(crate) inline: Bytes,
-    /// Of the plaintext that was read from the old body. `None` if ciphertext was copied.
+    /// The hash of the plaintext that was read from the old body, or `None` if the ciphertext was copied.
     pub(crate) digest: Option<blake3::Hash>,
-    /// Set if the swap is a transition.
+    /// Set if the swap also changes the version's storage class.
     pub class_change: Option<ClassChange>,
     pub(crate) body: Body,
     pub(crate) placed: PlacedBody,
 }
 
 impl StagedBody {
-    /// The stored bytes of `old`, in new chunks of `owner`.
+    /// Describes a copy of the ciphertext of `old`, which has been stored in new chunks that belong to `owner`.
     pub(crate) fn of_ciphertext(
         old: Box<ObjectHead>,
         owner: BodyOwner,
@@ -53,7 +53,7 @@ impl StagedBody {
             body: placed.place().clone(),
             ..(*old).clone()
         };
-        // The copy is in the cluster, and names in a tier are never shared.
+        // Drop the reference to the tier. The copy is in the cluster, and two bodies must never share an object in a tier.
         if new.tiered().is_some() {
             new.set_tiered(None);
         }
@@ -68,7 +68,7 @@ impl StagedBody {
         }
     }
 
-    /// Uses it for a new version instead of a swap.
+    /// Turns the staged body into a new object to commit, instead of swapping it into the old version.
     pub(crate) fn into_new_object(self) -> (NewObject, PendingChunks) {
         let object = NewObject {
             head: self.new,
@@ -83,7 +83,7 @@ impl StagedBody {
 }
 
 impl ObjectHandle<'_> {
-    /// Stores the body of a version once more, with this encryption. The version must have been found with its body.
+    /// Stores a second copy of a version's body, with `new_encryption`. The version must have been found with `wants_body` set.
     #[boxed]
     pub async fn stage_body(
         &self,
@@ -98,8 +98,9 @@ impl ObjectHandle<'_> {
             .open_cipher(version.head.body.key(), None, KeyUse::Body)
             .await?;
         let to = self.new_cipher(&request, None).await?;
+
         let (coordinator, row) = (self.coordinator(), self.row());
-        // The swap of an older version cannot carry a body, so even a small one goes into a chunk.
+        // Only a swap of the newest version can carry an inline body. For an older version, even a small body goes into a chunk.
         let stays_inline = version.head.body.is_inline()
             && version.row == row
             && version.head.size <= coordinator.inline_max_of(self.bucket.reference) as u64;
@@ -111,6 +112,7 @@ impl ObjectHandle<'_> {
                 .await?;
             opened.ok_or_else(backlogged)?
         };
+
         self.while_open(
             owner,
             self.seal_again(
@@ -125,7 +127,7 @@ impl ObjectHandle<'_> {
         .await
     }
 
-    /// Checks a staged body, makes it the version's, and deletes the old one if every replica has the swap.
+    /// Verifies a staged body and swaps it into its version. Deletes the old body if every replica has applied the swap.
     ///
     /// # Errors
     /// `Conflict` if the version is gone or stored differently by now, or the rewrite has expired.
@@ -150,8 +152,9 @@ impl ObjectHandle<'_> {
         Ok(swapped?)
     }
 
-    /// Swaps in the body that `upload` has written, and frees the old one if every replica has the swap. After the outer error,
-    /// the swap may have been applied. The inner one is a refusal.
+    /// Swaps in the body that `upload` has written, and frees the old body if every replica has applied the swap.
+    ///
+    /// An inner error means that the swap was refused. After an outer error, it may have been applied.
     #[boxed]
     pub async fn swap_and_release(
         &self,
@@ -168,6 +171,7 @@ impl ObjectHandle<'_> {
                 swapped = self.commit_swap(&current, swap).await;
             }
         }
+
         if swapped != Ok(SwapOutcome::Swapped) {
             self.abort(upload).await;
         }
@@ -177,6 +181,7 @@ impl ObjectHandle<'_> {
         if let Err(refusal) = require_swapped(swapped?) {
             return Ok(Err(refusal));
         }
+
         let noted = self
             .objects
             .tier_stores()
@@ -184,6 +189,7 @@ impl ObjectHandle<'_> {
         if let Err(error) = noted.await {
             tracing::warn!(%error, "a tiered body has a new name: take a new metadata backup");
         }
+
         let released = coordinator
             .release_retired(bucket, &row)
             .await
@@ -198,7 +204,8 @@ impl ObjectHandle<'_> {
         Ok(Ok(RewriteOutcome::Rewritten))
     }
 
-    /// `source` is the key that the version belongs to.
+    /// Decrypts the body of `version` with `from`, and stores it again encrypted with `to`. `source` is the handle of the object
+    /// key that the version belongs to.
     pub(super) async fn seal_again(
         &self,
         (source, version): (ObjectHandle<'_>, ObjectVersion),
@@ -213,7 +220,7 @@ impl ObjectHandle<'_> {
             owner,
             ..(*old).clone()
         };
-        // The new body is in the cluster, which completes a restore.
+        // The new body is in the cluster, so a pending RestoreObject is now complete.
         let restore = old.tier_restore().map(|restore| match restore {
             TierRestore::Pending { days } => TierRestore::Ready {
                 expires_ms: self
@@ -225,6 +232,7 @@ impl ObjectHandle<'_> {
         });
         new.set_tiered(None);
         new.set_tier_restore(restore);
+
         let mut parts = source.body_list(&old).await?.parts;
         for checksums in parts
             .iter_mut()
@@ -248,6 +256,7 @@ impl ObjectHandle<'_> {
             .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
             .in_class(class);
         writer.expect(old.size);
+
         let plaintext =
             source.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
         let mut plaintext = limiter.paced(old.size, plaintext);
@@ -318,7 +327,7 @@ impl ObjectHandle<'_> {
         Ok(cipher.data_key().cloned())
     }
 
-    /// Keeps the rewrite from expiring during `work`, and aborts it if that fails.
+    /// Runs `work` while renewing the hidden upload `owner`, so that it does not expire. Aborts the upload if `work` fails.
     pub async fn while_open<T, E: From<OperationError>>(
         &self,
         owner: BodyOwner,
@@ -327,7 +336,7 @@ impl ObjectHandle<'_> {
         let result = tokio::select! {
             biased;
             result = work => result,
-            // A cancelled renewal changes at most the rewrite's date.
+            // Cancelling a renewal is safe, because it changes only the upload's date.
             () = self.renew_until_ended(owner).boxed() => Err(OperationError::from(WriteError::Conflict).into()),
         };
         if result.is_err() {
@@ -367,7 +376,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
+    /// Reloads the bucket, so that a long copy can continue after a change of settings instead of losing hours of work. Fails
+    /// with `BucketChanged` if the bucket was deleted or recreated.
     pub async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
         let found = self.objects.catalog.bucket_fresh(&self.bucket.name).await?;
         let same = found.filter(|it| it.reference.id == self.bucket.reference.id);

@@ -1,6 +1,7 @@
-//! Copies a version's body to where its storage class keeps new ones.
+//! Copies a version's body to the place where its storage class now stores new bodies.
 //!
-//! A sealed body is copied as ciphertext, so SSE-C needs no key. Any other is sealed on the way, as a new write would be.
+//! An encrypted body is copied as ciphertext, so SSE-C needs no key. A plaintext body is encrypted on the way, as a new write
+//! would be.
 
 use super::{StagedBody, backlogged};
 use crate::encryption::{BodyCipher, KeyUse};
@@ -16,7 +17,8 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, Object
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Stores the body of a version once more, with the encryption that it has. The version must have been found with its body.
+    /// Stores a second copy of a version's body, with unchanged encryption. The version must have been found with `wants_body`
+    /// set.
     #[boxed]
     pub async fn stage_relocation(
         &self,
@@ -25,7 +27,8 @@ impl ObjectHandle<'_> {
         self.open_and_copy(version, true).await
     }
 
-    /// Like [`Self::stage_relocation`]. Without `needs_room`, it also begins while the key's own disks are full.
+    /// Like [`Self::stage_relocation`]. If `needs_room` is false, the copy starts even if the disks with the key's metadata are
+    /// full.
     #[boxed]
     pub async fn open_and_copy(
         &self,
@@ -46,7 +49,7 @@ impl ObjectHandle<'_> {
         self.while_open(owner, staging.boxed()).await
     }
 
-    /// Moves the bytes of a version of `from`.
+    /// Copies the body of `version`, which belongs to the key `from`, into new chunks of `owner`.
     pub(crate) async fn stage_copy(
         &self,
         from: ObjectHandle<'_>,
@@ -67,6 +70,7 @@ impl ObjectHandle<'_> {
                 )
                 .await;
         }
+
         let mut copied = self
             .copy_ciphertext(from, &version.head, &version.inline, owner, limiter)
             .await;
@@ -81,7 +85,7 @@ impl ObjectHandle<'_> {
         Ok(StagedBody::of_ciphertext(version.head, owner, body, placed))
     }
 
-    /// Copies a sealed body that is not empty into chunks of `owner`.
+    /// Copies the ciphertext of a non-empty body into new chunks of `owner`.
     async fn copy_ciphertext(
         &self,
         from: ObjectHandle<'_>,
@@ -100,10 +104,12 @@ impl ObjectHandle<'_> {
             None if head.body.is_inline() => stored_chunks::inline(head, inline)?,
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
+
         let stored = limiter.paced(head.size, from.watched(head, stored));
         let body = self
             .push_chunks(head, &chunks, stored, owner.clone())
             .await?;
+
         let list = BodyList {
             chunks: body.chunks().to_vec(),
             parts,
@@ -114,7 +120,7 @@ impl ObjectHandle<'_> {
         Ok((body, placed))
     }
 
-    /// `stored` yields the bytes of each chunk in one piece.
+    /// Stores encrypted chunks unchanged under a new owner. `stored` must yield each of `chunks` in one piece.
     async fn push_chunks(
         &self,
         head: &ObjectHead,

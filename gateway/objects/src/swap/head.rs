@@ -29,12 +29,13 @@ impl ObjectHandle<'_> {
         Ok(RewriteOutcome::Rewritten)
     }
 
-    /// Wraps a version's data key with the newest generation of the key that wraps it now.
+    /// Wraps a version's data key again, with the newest generation of the same KMS key.
     #[boxed]
     pub async fn rewrap(&self, old: &ObjectHead) -> Result<RewriteOutcome, OperationError> {
         let Some(encoded) = old.body.envelope() else {
             return Ok(RewriteOutcome::Unchanged);
         };
+
         let (kms, bucket) = (self.objects.catalog.kms(), self.bucket.reference);
         let envelope = Envelope::decode(encoded).map_err(kms_failure)?;
         let rewrapped = kms
@@ -44,6 +45,7 @@ impl ObjectHandle<'_> {
         let Some(body) = rewrapped.and_then(|it| old.body.rewrapped(it.encode())) else {
             return Ok(RewriteOutcome::Unchanged);
         };
+
         let new = ObjectHead {
             body,
             ..old.clone()
@@ -53,6 +55,7 @@ impl ObjectHandle<'_> {
                 WriteError::Corrupt("the rewrapped key does not read back".to_owned()).into(),
             );
         }
+
         let swap = BodySwap {
             old,
             new: &new,

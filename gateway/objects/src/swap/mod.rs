@@ -11,17 +11,18 @@ pub use body::StagedBody;
 
 use ringfort_coordinator::{SwapOutcome, WriteError};
 
-/// The writes that rewrite one version disturb clients about as much as copying this many bytes.
+/// The fixed cost of rewriting one version, for rate limiting. Its metadata writes slow clients about as much as copying this
+/// many bytes.
 pub const SWAP_COST_BYTES: u64 = 256 << 10;
 
-/// What became of a version.
+/// The result of rewriting a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RewriteOutcome {
-    /// It needs no change, or is gone.
+    /// The version needs no change, or is gone.
     Unchanged,
-    /// It is stored in the new way.
+    /// The version is stored in the new way.
     Rewritten,
-    /// It is stored in the new way, but a replica is behind, so garbage collection has to delete the old body later.
+    /// The version is stored in the new way. But a replica is behind, so garbage collection has to delete the old body later.
     OldBodyRetained,
 }
 
@@ -33,7 +34,7 @@ fn require_swapped(outcome: SwapOutcome) -> Result<(), WriteError> {
     }
 }
 
-/// The error if a key takes no further rewrite for now.
+/// The error for a key that accepts no further rewrites until its replicas have caught up.
 #[must_use]
 pub fn backlogged() -> WriteError {
     WriteError::NotEnoughReplicas(

@@ -1,4 +1,5 @@
-//! Tells the tiers' job about versions that were just stored in the class of a tier. No write waits for that job.
+//! Tells the tiering job about new versions whose storage class is a tier, so that it can move them soon. No write waits for that
+//! job.
 //!
 //! An announcement is only a hint. The tier's scan finds the versions that a crash or a full channel has lost.
 
@@ -11,7 +12,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 const WAITING_MAX: usize = 4_096;
 
-/// A version whose body is in the cluster, although its class has a tier.
+/// A new version whose body is still in the cluster, and should move to the tier of its storage class.
 pub struct Arrival {
     /// The name of the class, and of its tier.
     pub tier: String,
@@ -23,9 +24,9 @@ pub struct Arrival {
     pub head: ObjectHead,
 }
 
-/// A bounded channel from this process's writes to its tiers' job. It outlasts a restart of the job.
+/// A bounded channel from this process's writes to its tiering job. The channel survives a restart of the job.
 pub struct Arrivals {
-    /// The classes whose versions are announced. The job keeps them equal to the names of the tiers.
+    /// The storage classes whose versions are announced. The tiering job keeps this equal to the list of tiers.
     pub classes: watch::Sender<Vec<String>>,
     sender: mpsc::Sender<Box<Arrival>>,
     receiver: Mutex<mpsc::Receiver<Box<Arrival>>>,

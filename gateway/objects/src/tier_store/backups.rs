@@ -1,7 +1,11 @@
-//! Remembers the buckets whose metadata backups name bodies that have got another name since, so that `doctor` asks for a new one.
+//! Tracks which buckets need a new metadata backup because some of their bodies have been renamed in a tier. `doctor` reports
+//! them.
 //!
-//! A backup marks the record before it reads a bucket, and removes it afterwards unless a move has taken the mark off, or a body
-//! has yet to move back. So no clock takes part. Nothing is deleted or kept because of these records.
+//! Each rename writes an unmarked record. A backup marks the record before it reads the bucket, and removes it afterwards if the
+//! mark is still there. A further rename clears the mark, and so does a body that has yet to move back to its tier. So no clock
+//! is involved.
+//!
+//! These records are only reminders: no data is deleted or kept because of them.
 
 use super::TierStores;
 use ringfort_catalog::{Bucket, CatalogError};
@@ -16,10 +20,10 @@ use std::collections::BTreeSet;
 const PREFIX: &str = "renamed/";
 const PAGE: usize = 1_000;
 
-/// At `renamed/BUCKET/TIER`.
+/// A reminder that a bucket needs a new metadata backup, stored at `renamed/BUCKET/TIER`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct RenameRecord {
-    /// Whether a backup of the bucket has begun since the last such move.
+    /// Whether a backup of the bucket has begun since a body was last renamed.
     is_being_saved: bool,
 }
 
@@ -27,7 +31,7 @@ struct RenameRecord {
 ringfort_pins::pin!("tier-renamed", types: [RenameRecord]);
 
 impl TierStores {
-    /// Notes a swap after which earlier backups cannot bring back the version, although a later one can.
+    /// Records that the bucket needs a new backup, if this swap outdates the name that earlier backups have for a body in a tier.
     pub(crate) async fn note_swap(
         &self,
         bucket: &Bucket,
@@ -36,7 +40,7 @@ impl TierStores {
     ) -> Result<(), CatalogError> {
         let tier = match (old.tiered(), new.tiered()) {
             (Some(before), Some(after)) if before.name != after.name => after.tier,
-            // It was encrypted again, and will move back.
+            // The body was re-encrypted into the cluster, and will move back to the tier under a new name.
             (Some(before), None) if old.body.key() != new.body.key() => before.tier,
             _ => return Ok(()),
         };
@@ -47,7 +51,7 @@ impl TierStores {
             .await
     }
 
-    /// Writes a record without the mark.
+    /// Writes a reminder with `is_being_saved` cleared, so that a backup that is already running does not remove it.
     async fn write_reminder(&self, name: String) -> Result<(), CatalogError> {
         let wanted = RenameRecord {
             is_being_saved: false,
@@ -64,7 +68,7 @@ impl TierStores {
         Err(CatalogError::Busy)
     }
 
-    /// Call this before a backup reads the first of a bucket's versions.
+    /// Marks the bucket's reminders as being saved. Call this before a backup reads the bucket's first version.
     #[boxed]
     pub async fn begin_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -77,7 +81,8 @@ impl TierStores {
         Ok(())
     }
 
-    /// Call this with the versions that it has read. It cannot bring back one that was encrypted and has yet to move back.
+    /// Call this with the versions that a backup has read. It keeps the reminder if one of them was re-encrypted and has yet to
+    /// move back to its tier, because this backup cannot recover that version.
     #[boxed]
     pub async fn note_saved(
         &self,
@@ -87,12 +92,14 @@ impl TierStores {
         if !self.records_renames() {
             return Ok(());
         }
+
         let classes: BTreeSet<&str> = saved
             .iter()
             .filter_map(|state| state.head.as_deref())
             .filter(|head| head.tiered().is_none() && head.body.envelope().is_some())
             .filter_map(|head| labels::storage_class(&head.extensions))
             .collect();
+
         for class in classes {
             if self.accepting(class, &bucket.owner).await?.is_none() {
                 continue;
@@ -109,7 +116,7 @@ impl TierStores {
         Ok(())
     }
 
-    /// Call this once it has read the last.
+    /// Removes the reminders that a backup has satisfied. Call this after the backup has read the bucket's last version.
     #[boxed]
     pub async fn end_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -129,7 +136,7 @@ impl TierStores {
         Ok(found.map(|(bucket, _)| bucket.to_owned()).collect())
     }
 
-    /// No backup reads a bucket that is gone, so the scan removes its records.
+    /// Removes the reminders of deleted buckets, which no backup would ever clear. The tier's scan calls this.
     #[boxed]
     pub async fn forget_removed_buckets(&self) -> Result<(), CatalogError> {
         for name in self.renames(PREFIX).await? {
@@ -144,7 +151,7 @@ impl TierStores {
         Ok(())
     }
 
-    /// The first page is enough for a reminder.
+    /// Lists the names of the records with this prefix. Returns only the first page, which is enough for a reminder.
     async fn renames(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         if !self.records_renames() {
             return Ok(Vec::new());

@@ -1,4 +1,5 @@
-//! Reaches one tier's store, and keeps a store that hangs from occupying the gateway's requests.
+//! The client for one tier's remote store. It keeps a hanging store from tying up all of the gateway's requests. Objects in the
+//! store are named as follows:
 //!
 //! ```text
 //! PREFIX CLUSTER / TIER / ERA / first two digits of ID / ID . SEGMENT
@@ -30,45 +31,45 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// For the first bytes of a read.
+/// The timeout for the first bytes of a read.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// For later bytes. It leaves time to resume a stalled download.
+/// The timeout for the later bytes of a read. It leaves time to resume a stalled download.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// So many reads wait for the whole timeout. Further ones wait only while the store answers others.
+/// How many concurrent reads may wait for the whole `ANSWER_TIMEOUT`. Further reads give up as soon as the store seems to hang.
 const PATIENT_READS: usize = 16;
-/// They outlast this much silence, or twice the time that the store has recently taken.
+/// A store seems to hang if it has answered nothing for this long, or for twice its recent latency if that is longer.
 const SILENCE_MIN: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// For so long, no body is sent to a store that has announced the expiry of one.
+/// How long to stop sending bodies to a store after it has announced that it will expire one.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// One revision of a tier's definition, ready for use.
+/// A client for a tier's store, built from one revision of the tier's definition.
 pub struct TierClient {
     name: String,
-    /// Who may send bodies to it.
+    /// The accounts that may store bodies in this tier.
     pub accounts: AllowedAccounts,
-    /// Where it is, and how it behaves.
+    /// The tier's location and settings.
     pub definition: TierDefinition,
     store: RemoteStore,
     patient_reads: Semaphore,
     health: Mutex<StoreHealth>,
-    /// The long lists that were read last, oldest first.
+    /// A cache of the chunk lists that were recently read from the store, oldest first.
     pub(super) lists: Mutex<VecDeque<(UploadId, Arc<BodyList>)>>,
 }
 
 #[derive(Default)]
 struct StoreHealth {
     answered: Option<Instant>,
-    /// Set until the store answers again.
+    /// The error of the last failed call. It is cleared when the store answers again.
     error: Option<String>,
     /// How long the slowest of the recent reads has waited for its first bytes.
     latency: Duration,
-    /// When the store last said that it will take a body away, and the sentence about that.
+    /// When the store last announced that it will expire or archive a body, and the error message for that.
     expiry: Option<(Instant, String)>,
 }
 
 impl StoreHealth {
-    /// Whether the store seems to hang, to a read that began at this time.
+    /// Whether the store seems to hang. Only silence after `began`, the start of the waiting read, counts.
     fn is_silent(&self, began: Instant) -> bool {
         let since = self.answered.map_or(began, |at| at.max(began));
         since.elapsed() >= SILENCE_MIN.max(2 * self.latency)
@@ -79,17 +80,17 @@ impl StoreHealth {
     }
 }
 
-/// One of the objects that hold a body.
+/// One of the objects in the remote store that together hold a body.
 #[derive(Clone, Copy)]
 pub enum Piece {
-    /// Consecutive chunks.
+    /// The run of consecutive chunks with this number.
     Segment(usize),
     /// The list of chunks, if it is too long for the manifest.
     List,
 }
 
 impl TierStores {
-    /// The tier of a storage class, by a linearizable read.
+    /// Returns the client for the tier with this storage class, if there is one. Looks up its definition by a linearizable read.
     #[boxed]
     pub async fn client(&self, name: &str) -> Result<Option<Arc<TierClient>>, CatalogError> {
         if !TRANSITION_CLASSES.contains(&name) {
@@ -110,7 +111,7 @@ impl TierStores {
         }
     }
 
-    /// The tier that takes an account's bodies of this class, if any does.
+    /// Returns the tier of this storage class, if it currently accepts new bodies from `account`.
     pub async fn accepting(
         &self,
         class: &str,
@@ -126,7 +127,8 @@ impl TierStores {
         Ok(found.is_some_and(|it| !it.definition.is_draining))
     }
 
-    /// A tier to read from. Any definition will do for that, because every byte is verified.
+    /// Returns a client for reading from a tier. If the lookup fails, a cached definition is good enough, because every byte is
+    /// verified.
     #[boxed]
     pub async fn readable(&self, name: &str) -> Result<Arc<TierClient>, ReadError> {
         let unavailable = |why: String| ReadError::TierUnavailable(format!("{Tier} {name} {why}"));
@@ -141,12 +143,12 @@ impl TierStores {
         }
     }
 
-    /// The client that this process has used last, without a read.
+    /// Returns the client that this process last used for a tier, without checking that its definition is current.
     pub fn cached_client(&self, name: &str) -> Option<Arc<TierClient>> {
         self.shared.clients.last_known(name)
     }
 
-    /// A client for a definition that need not be stored. Sends nothing.
+    /// Builds a client for a definition, which need not be in the catalog. Sends no request.
     pub fn new_client(
         &self,
         name: String,
@@ -166,7 +168,7 @@ impl TierStores {
 }
 
 impl TierClient {
-    /// The storage class.
+    /// The tier's name, which is also its storage class.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -176,7 +178,8 @@ impl TierClient {
         self.health.lock().error.clone()
     }
 
-    /// Holds everything that a cluster has written to this tier in one era, and nothing else.
+    /// Returns the key prefix for everything that a cluster writes to this tier in one era. (`unsafe-recover` begins a new era.)
+    /// Nothing else is stored under that prefix.
     pub fn folder(&self, (cluster, era): (ClusterId, Era)) -> String {
         let (prefix, tier) = (&self.definition.prefix, self.name());
         format!("{prefix}{cluster}/{tier}/{}/", era.0)
@@ -202,6 +205,7 @@ impl TierClient {
         if let Some(why) = self.last_error().filter(|_| patience.is_none()) {
             return Err(ReadError::TierUnavailable(why));
         }
+
         let _wait = Timeline::current().map(|it| it.begin(Wait::Tier));
         let mut opening = async {
             let opened = self.store.get_range_and_expiry(self.object(&key), range);
@@ -210,6 +214,7 @@ impl TierClient {
             Ok::<_, RemoteError>((body, first.unwrap_or_default(), expiry))
         }
         .boxed();
+
         let began = Instant::now();
         let opened = loop {
             if let Ok(opened) = timeout(LOOK_EVERY, &mut opening).await {
@@ -221,6 +226,7 @@ impl TierClient {
             }
         };
         drop(opening);
+
         let (body, received, expiry) = self.note(&key, opened)?;
         self.health.lock().note_latency(began.elapsed());
         Ok(Download {
@@ -232,7 +238,7 @@ impl TierClient {
         })
     }
 
-    /// Tried once. Returns what the store says about the object's expiry.
+    /// Uploads an object, without retrying. Returns the expiry that the store announces for it, if any.
     #[boxed]
     pub async fn put(&self, key: &str, payload: Payload) -> Result<Option<String>, RemoteError> {
         let mut headers = HeaderMap::new();
@@ -269,15 +275,17 @@ impl TierClient {
         }
     }
 
-    /// Fails if the store has announced an object's expiry. No other copy may be given up for that object.
+    /// Fails if the store has announced that an object will expire. The cluster must then keep its own copy.
     pub fn check_kept(&self, expiry: Option<&str>) -> Result<(), ReadError> {
         expiry.map_or(Ok(()), |it| {
             Err(self.lifecycle_rule_error(&format!("expires the bodies ({it})")))
         })
     }
 
-    /// Looks for a lifecycle rule that reaches a folder. If the rules cannot be read, two of the objects are asked instead.
-    /// Returns the reason in that case, because objects announce only some rules.
+    /// Fails if a lifecycle rule of the remote bucket would expire or archive objects in `folder`.
+    ///
+    /// If the rules cannot be read, checks the expiry headers of two objects instead, and returns why the rules were unreadable.
+    /// That check is weaker, because the headers reveal only some rules.
     pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<Option<String>, ReadError> {
         let retention = self.store.retention(&self.definition.bucket, folder);
         let refusal = match self.note(folder, retention.await)? {
@@ -290,7 +298,7 @@ impl TierClient {
         let (keys, _) = self.list(folder, "").await?;
         for key in [keys.first(), keys.last()].into_iter().flatten() {
             match self.get(key.clone(), 0..1).await {
-                // It was deleted after it was listed.
+                // The object was deleted after it was listed.
                 Err(ReadError::Corrupt(_)) => {}
                 download => download?.check_kept()?,
             }
@@ -331,7 +339,7 @@ impl TierClient {
         self.note(folder, listed.await)
     }
 
-    /// The sizes that the store's listing gives for those of these keys that it shows. Pages without any of them are skipped.
+    /// Looks up the sizes of `keys` in the store's listing, skipping ahead between them. Keys that are not listed are omitted.
     #[boxed]
     pub async fn listed_sizes(
         &self,
@@ -343,9 +351,10 @@ impl TierClient {
             if *key <= after {
                 continue;
             }
-            // Without its piece, a name comes just before all of its objects.
+            // Skip ahead to the key without its suffix, which sorts just before all objects of that body.
             let name = key.rsplit_once('.').map_or("", |(name, _)| name);
             after = after.max(name.to_owned());
+
             while after < *key {
                 let listed = self
                     .store
@@ -363,7 +372,7 @@ impl TierClient {
         Ok(sizes)
     }
 
-    /// Records how a call about `key` has ended.
+    /// Updates the store's health from the outcome of a call for `key`, and translates its error.
     pub fn note<T>(&self, key: &str, outcome: Result<T, RemoteError>) -> Result<T, ReadError> {
         let tier = self.name();
         let error = match outcome {
@@ -418,7 +427,7 @@ impl Download {
         self.client.check_kept(self.expiry.as_deref())
     }
 
-    /// Exactly the next `len` bytes.
+    /// Reads exactly the next `len` bytes.
     pub(super) async fn take(&mut self, len: usize) -> Result<Bytes, ReadError> {
         let mut taken = BytesMut::with_capacity(len);
         loop {
@@ -440,7 +449,8 @@ impl Download {
     }
 }
 
-/// The id in a key that [`TierClient::key_of`] has made for this folder.
+/// Extracts the body's id from a key that [`TierClient::key_of`] has made. Returns `None` for other keys, or keys outside
+/// `folder`.
 pub fn id_in(folder: &str, key: &str) -> Option<UploadId> {
     let (digits, rest) = key.strip_prefix(folder)?.split_once('/')?;
     let (id, piece) = rest.split_once('.')?;
@@ -448,7 +458,7 @@ pub fn id_in(folder: &str, key: &str) -> Option<UploadId> {
     UploadId::parse(id).filter(|_| is_piece && id.get(..2) == Some(digits))
 }
 
-/// A missing bucket or a proxy's 404 says nothing about an object.
+/// Whether the store says that the object does not exist. Other 404s, for a missing bucket or from a proxy, do not count.
 fn is_missing(error: &RemoteError) -> bool {
     matches!(error, RemoteError::Refused { status: 404, code, .. } if code == "NoSuchKey")
 }

@@ -15,24 +15,24 @@ pub struct TierDefinition {
     pub endpoint: String,
     /// The region to sign for.
     pub region: Option<String>,
-    /// The id of the key that signs.
+    /// The id of the access key that signs requests.
     pub access_key: String,
-    /// Its secret.
+    /// The secret of the access key.
     pub secret_key: String,
     /// Certificate authorities to trust beside the system's.
     pub ca_pem: Option<String>,
     /// The store's bucket.
     pub bucket: String,
-    /// Precedes every name in it. Empty, or ends with a slash.
+    /// The prefix of all keys in the store's bucket. It is empty, or ends with a slash.
     pub prefix: String,
     /// The store's own class for these objects.
     pub storage_class: Option<String>,
     /// Whether clients must restore an object before they read it.
     pub requires_restore: bool,
-    /// Whether it takes nothing new, and its bodies are recalled.
+    /// Whether the tier is being emptied: it accepts no new bodies, and existing ones move back to the cluster.
     pub is_draining: bool,
-    /// Whether deleting a body deletes its versions there. Tiers from before feature level 5 leave them: their keys may lack the
-    /// right, and their operators may count on those versions.
+    /// Whether deleting a body also deletes its old versions in the remote bucket. This is off for tiers defined before feature
+    /// level 5: their access keys may lack the permission, and their operators may rely on those versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub purges_versions: bool,
 }
@@ -63,7 +63,7 @@ impl TierDefinition {
 }
 
 impl TierStores {
-    /// A client for a store. Sends nothing.
+    /// Builds an S3 client for the store in `definition`. Sends no request.
     pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, DefinitionError> {
         let config = RemoteConfig::new(
             &definition.endpoint,

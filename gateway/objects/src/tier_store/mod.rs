@@ -1,5 +1,5 @@
-//! What object operations need of tiers (docs/internals/design/tiers.md): a client for each store, and the bodies that are
-//! only there.
+//! Access to tiers, which are remote S3 stores that hold the bodies of a storage class (docs/internals/design/tiers.md). This
+//! module has a client for each store, and reads bodies from it.
 //!
 //! The crate `ringfort-tiers` defines tiers, moves bodies in and out, and deletes them.
 
@@ -35,7 +35,8 @@ struct Shared {
 }
 
 impl TierStores {
-    /// The tiers that this catalog defines. Without `http`, each gets a client that trusts its own certificate authorities.
+    /// Gives access to the tiers in this catalog. If `http` is `None`, each tier gets an HTTP client that trusts the certificate
+    /// authorities in its definition.
     #[must_use]
     pub fn new(catalog: Catalog, http: Option<Arc<dyn HttpClient>>) -> Self {
         Self {
@@ -45,7 +46,7 @@ impl TierStores {
         }
     }
 
-    /// The versions that this process has just stored in the class of a tier.
+    /// The channel that announces new versions whose storage class is a tier.
     #[must_use]
     pub fn arrivals(&self) -> &Arrivals {
         &self.shared.arrivals

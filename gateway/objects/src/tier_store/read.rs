@@ -9,7 +9,7 @@ use ringfort_types::event::Cause;
 use ringfort_types::manifest::ObjectHead;
 
 impl ObjectHandle<'_> {
-    /// A version's body, if only its tier has it.
+    /// Opens a version's body in its tier. Returns `None` if the cluster has a copy of the body.
     pub async fn remote_body(&self, head: &ObjectHead) -> Result<Option<RemoteBody>, ReadError> {
         let Some(body) = head.only_tiered() else {
             return Ok(None);
@@ -18,7 +18,7 @@ impl ObjectHandle<'_> {
         opened.await.map(Some)
     }
 
-    /// Refuses a client's read of a body that it has to restore first. Jobs always read through.
+    /// Refuses a client's read if the body's tier requires RestoreObject first. Background jobs may always read from the tier.
     pub(crate) async fn check_restored(&self, head: &ObjectHead) -> Result<(), OperationError> {
         let Some(body) = head.only_tiered() else {
             return Ok(());

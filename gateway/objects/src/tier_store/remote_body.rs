@@ -1,4 +1,5 @@
-//! Reads a body from its tier. Every byte is verified before it is passed on: by its frame's tag, or without the key by its chunk's MAC.
+//! Reads a body from its tier. Every byte is verified before it is passed on: by its frame's authentication tag when decrypting,
+//! and otherwise by its chunk's MAC.
 //!
 //! A *segment* is one object of the store. It holds consecutive chunks, as they were stored on the nodes, and nothing else.
 
@@ -15,17 +16,18 @@ use ringfort_wire::seal::{matches_digest, open_chunk, open_inline};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Part of the stored form. A segment of up to 256 MiB needs no multipart upload, which a crash would leave behind.
+/// The number of chunks in a segment, which is one object in the remote store. This is part of the stored format. At up to 256
+/// MiB, a segment needs no multipart upload, which a crash would leave behind.
 pub const SEGMENT_CHUNKS: usize = 64;
-/// The lists of so many chunks are cached for each tier, in about 10 MB. The last list stays whatever its length.
+/// The most chunks in the cached chunk lists of one tier, which is about 10 MB. The newest list is cached whatever its length.
 const CACHED_CHUNKS_MAX: usize = 200_000;
 
-/// A body in a tier, with its list.
+/// A body in a tier, with its list of chunks.
 #[derive(Clone)]
 pub struct RemoteBody {
     client: Arc<TierClient>,
     name: RemoteName,
-    /// Its chunks and parts.
+    /// The body's chunks and parts.
     pub list: Arc<BodyList>,
     purpose: ReadPurpose,
 }
@@ -33,16 +35,16 @@ pub struct RemoteBody {
 /// Why a body is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadPurpose {
-    /// For its bytes.
+    /// To use its content.
     Use,
-    /// To see whether it is still there. So no cache may answer.
+    /// To check that it still exists. This bypasses the cache.
     Check,
-    /// To give up another copy. So no cache may answer, and the store must not announce an expiry.
+    /// To justify deleting another copy. This bypasses the cache, and fails if the store announces an expiry.
     Evidence,
 }
 
 impl TierStores {
-    /// Finds the tier of a body of `size` bytes, and its list.
+    /// Opens a body of `size` bytes for reading: finds its tier, and loads its chunk list.
     pub async fn open_body(&self, body: &TieredBody, size: u64) -> Result<RemoteBody, ReadError> {
         let client = self.readable(&body.tier).await?;
         client.open_body(body, size).await
@@ -60,7 +62,7 @@ impl TierStores {
 }
 
 impl TierClient {
-    /// Finds the list of a body of `size` bytes in this store.
+    /// Opens a body of `size` bytes in this store for reading, by loading its chunk list.
     pub async fn open_body(
         self: &Arc<Self>,
         body: &TieredBody,
@@ -129,12 +131,15 @@ impl TierClient {
         if let Some((_, list)) = cached.filter(|_| purpose == ReadPurpose::Use) {
             return Ok(list);
         }
+
         let mut download = self.get(self.key_of(name, Piece::List), 0..len).await?;
         purpose.check(&download)?;
         let len = usize::try_from(len).map_err(|_| download.damaged())?;
         let sealed = download.take(len).await?;
         let encoded = open_inline(key, &sealed).map_err(|_| download.damaged())?;
         let list = Arc::new(BodyList::decode(&encoded).map_err(|_| download.damaged())?);
+
+        // Cache the list, and evict the oldest lists to make room.
         let mut lists = self.lists.lock();
         lists.retain(|it| it.0 != name.id);
         let mut chunks: usize = lists.iter().map(|(_, it)| weight(it)).sum();
@@ -158,7 +163,7 @@ impl ReadPurpose {
 }
 
 impl RemoteBody {
-    /// A range of the plaintext. It holds one frame at a time.
+    /// Streams a range of the plaintext, keeping one frame in memory at a time.
     pub(crate) fn plaintext(
         self,
         coordinator: &Coordinator,
@@ -177,7 +182,7 @@ impl RemoteBody {
         Box::pin(stream::try_unfold(Box::new(reader), FrameReader::next))
     }
 
-    /// The stored bytes of these chunks, each in one piece. Drop one before asking for the next.
+    /// Streams the ciphertext of these chunks, each in one piece. Drop each chunk before asking for the next.
     pub fn chunks(self, coordinator: &Coordinator, indexes: Range<usize>) -> BodyStream {
         let reader = ChunkReader {
             body: self,
@@ -199,7 +204,8 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// Checks that every segment is there and long enough. That justifies no deletion.
+    /// Checks that every segment exists and is long enough. The content is not verified, so do not delete another copy on this
+    /// basis.
     pub async fn probe(&self) -> Result<(), ReadError> {
         for number in 0..self.segments() {
             self.probe_segment(number).await?;
@@ -207,14 +213,14 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// Probes the segment of one chunk. Returns the first chunk after it.
+    /// Probes the segment that holds chunk `index`. Returns the index of the first chunk after that segment.
     pub(crate) async fn probe_from(&self, index: usize) -> Result<usize, ReadError> {
         let number = index / SEGMENT_CHUNKS;
         self.probe_segment(number).await?;
         Ok(self.segment(number).end)
     }
 
-    /// How many segments hold it.
+    /// The number of segments (objects in the remote store) that hold the body.
     pub fn segments(&self) -> usize {
         self.list.chunks.len().div_ceil(SEGMENT_CHUNKS)
     }
@@ -256,7 +262,7 @@ struct FrameReader {
     body: RemoteBody,
     key: DataKey,
     index: usize,
-    /// Of the next byte, from the start of the chunk at `index`. It may lie in a later chunk.
+    /// The offset of the next byte from the start of the chunk at `index`. It may point into a later chunk.
     offset: u64,
     remaining: u64,
     download: Option<Download>,
@@ -305,7 +311,7 @@ impl FrameReader {
         Err(ReadError::Corrupt("a range is beyond its body".to_owned()))
     }
 
-    /// Where the last frame that is wanted of this segment ends.
+    /// Returns the offset in the current segment at which the last wanted frame ends.
     fn end_in_segment(&self) -> u64 {
         let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
         let (mut end, mut wanted) = (

@@ -1,9 +1,10 @@
-//! Checks that every version can be read. It goes from objects to chunks, because a scrub reads only what the disks hold, and
-//! cannot miss a chunk that is gone from all of them.
+//! Checks that every version can be read, going from objects to their chunks. A scrub cannot do that: it reads only what the
+//! disks hold, so it never notices a chunk that is gone from all of them.
 //!
-//! Every version that exists throughout is checked. The caller holds the position, so a page can go to any process, and may end
-//! in the middle of a large object. Left out: open uploads, and whether a chunk has all its replicas, which sweeps check.
-//! What it finds goes to the damage log.
+//! Every version that exists for the whole run is checked, and findings go to the damage log. The caller keeps the cursor, so any
+//! process can handle a page, and a page may end in the middle of a large object.
+//!
+//! Open uploads are not checked. Nor is the number of a chunk's replicas, which is the job of sweeps.
 
 pub(crate) mod version;
 
@@ -49,7 +50,7 @@ struct Cursor {
     bucket: String,
     /// The listing continues after this version.
     after: Option<Position>,
-    /// A version whose remaining chunks come first.
+    /// A partly checked version. The next page begins with its remaining chunks.
     unfinished: Option<VersionToCheck>,
 }
 
@@ -75,10 +76,10 @@ impl Cursor {
     }
 }
 
-/// Checks versions of one bucket for about as long as `budget`, and at least one step.
+/// Checks the next versions of one bucket for about `budget`. Always makes some progress, however short the budget is.
 ///
 /// # Errors
-/// See [`VerifyError`]. Whatever cannot be read within a bucket is part of the page instead.
+/// See [`VerifyError`]. Unreadable versions are not errors: the page reports them.
 #[boxed]
 pub async fn verify_page(
     objects: &Objects,
@@ -92,7 +93,7 @@ pub async fn verify_page(
     scan_page(objects, request, depth, budget).await
 }
 
-/// A page of the scheduled verification, which leaves tiered bodies to the scans of their tiers.
+/// Checks one page for the scheduled verification. Bodies in tiers are skipped, because each tier has its own scan.
 pub(crate) async fn scheduled_page(
     objects: &Objects,
     cursor: Option<String>,
@@ -120,6 +121,7 @@ async fn scan_page(
     let Some(cursor) = cursor else {
         return Ok(VerifyPage::default());
     };
+
     let mut scan = Scan {
         cursor,
         report: VerifyReport::default(),
@@ -127,7 +129,7 @@ async fn scan_page(
     let has_more = match scan.run(objects, depth, budget).await {
         Ok(has_more) => has_more,
         Err(CatalogError::Read(ReadError::BucketChanged)) => true,
-        // It was deleted after the check had found it.
+        // The bucket was deleted during the verification, so go on to the next one.
         Err(CatalogError::NoSuchBucket) if request.cursor.is_some() || request.bucket.is_none() => {
             false
         }
@@ -140,6 +142,7 @@ async fn scan_page(
             false
         }
     };
+
     let next = if has_more {
         Some(scan.cursor)
     } else if request.bucket.is_none() {
@@ -203,7 +206,7 @@ impl Scan {
         Ok(self.cursor.after.is_some())
     }
 
-    /// Checks the versions at once, and moves the cursor up to the first one that is unfinished.
+    /// Checks a batch of versions concurrently, and advances the cursor to the first one that is unfinished.
     async fn check(
         &mut self,
         checker: &VersionChecker<'_>,
@@ -214,6 +217,7 @@ impl Scan {
             .map(|to_check| checker.check(to_check))
             .collect();
         let outcomes = join_all(checks).await;
+
         for (to_check, outcome) in batch.iter().zip(outcomes) {
             let mut unfinished = None;
             if let Some(suspicion) = suspicion(checker, to_check, &outcome) {
@@ -223,6 +227,7 @@ impl Scan {
                 }
                 coordinator.suspect_damage(suspicion);
             }
+
             match outcome {
                 Ok(CheckOutcome::Gone) => {}
                 Ok(CheckOutcome::Read {
@@ -252,6 +257,7 @@ impl Scan {
                 }) => return Err(ReadError::BucketChanged),
                 Err(failure) => self.add_unreadable(to_check, failure.error.to_string()),
             }
+
             self.cursor.after = Some((to_check.key.clone(), to_check.version.id));
             self.cursor.unfinished = unfinished;
             if self.cursor.unfinished.is_some() {
@@ -279,7 +285,7 @@ impl Scan {
     }
 }
 
-/// What the damage log should know of an outcome.
+/// Returns the report for the damage log, if the outcome of a check calls for one.
 fn suspicion(
     checker: &VersionChecker<'_>,
     to_check: &VersionToCheck,
@@ -291,7 +297,7 @@ fn suspicion(
         Ok(_) => return None,
         Err(failure) => match failure.error {
             ReadError::Corrupt(_) => failure.chunk,
-            // The schedule goes on, so it must remember what it could not check.
+            // A scheduled pass moves on regardless, so log the version to have it checked later.
             ReadError::NotEnoughReplicas(_) if checker.depth == Depth::Local => None,
             _ => return None,
         },
@@ -303,7 +309,7 @@ fn suspicion(
     })
 }
 
-/// The listed objects in their order: each large one alone, small ones together.
+/// Groups the listed objects into batches, in order. Consecutive small objects share a batch, and each large one gets its own.
 fn batches(entries: Vec<WalkedVersion>) -> Vec<Vec<VersionToCheck>> {
     let (mut batches, mut was_small) = (Vec::<Vec<VersionToCheck>>::new(), false);
     for entry in entries {

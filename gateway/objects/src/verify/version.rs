@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 const CHUNKS_AT_ONCE: usize = 4;
 const LOOKUPS_AT_ONCE: usize = 16 * CHUNKS_AT_ONCE;
-/// A sample of the first chunk of a version is decoded from parity, and one of every so many after it.
+/// Parity is checked on a sample of a version's chunks: the first, and then one in this many.
 const PARITY_SAMPLE_EVERY: usize = 16;
 
 /// A version to check.
@@ -33,13 +33,13 @@ pub(crate) struct VersionToCheck {
 }
 
 pub(crate) enum CheckOutcome {
-    /// It was deleted or overwritten after it was listed.
+    /// The version was deleted or overwritten after it was listed.
     Gone,
-    /// Its stored bytes are there, but its data key does not open.
+    /// The stored bytes exist, but the data key cannot be unwrapped.
     Undecryptable(KmsError),
-    /// It can be read, but the parity of this chunk does not decode to its data.
+    /// The version can be read, but the parity of this chunk does not decode to its data.
     WrongParity(ChunkId),
-    /// So many bytes were read. `next_chunk` is set if more is left.
+    /// `bytes` bytes were read successfully. If more is left, `next_chunk` says where to continue.
     Read {
         bytes: u64,
         parity_samples: u64,
@@ -64,13 +64,14 @@ impl From<ReadError> for CheckError {
 /// How much of a body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// All of it.
+    /// The whole body.
     Full,
-    /// One byte of each chunk, of k of its fragments, or of each segment in a tier.
+    /// One byte of each chunk, or of each segment in a tier. For an erasure-coded chunk, one byte of as many fragments as
+    /// decoding needs.
     Quick,
-    /// Like `Quick`, but nothing from a tier, or of chunks that the indexes list.
+    /// Like `Quick`, but skips tiers, and does not read chunks that the disks' indexes list as present.
     Local,
-    /// All of the chunk with this id, or with this fragment.
+    /// One whole chunk, named by its own id or by that of one of its fragments.
     Chunk(ChunkId),
 }
 
@@ -90,11 +91,12 @@ pub(crate) struct VersionChecker<'a> {
     pub(crate) tiers: &'a TierStores,
     pub(crate) bucket: BucketRef,
     pub(crate) depth: Depth,
-    /// For how long to start new reads.
+    /// How long a check keeps starting new reads.
     pub(crate) budget: Duration,
 }
 
-/// The version has moved between its key and its row, so the next page starts it over.
+/// The outcome for a version that moved during its check, for example from the key's row to a row of its own. The next page
+/// checks it again from the start.
 const MOVED: CheckOutcome = CheckOutcome::Read {
     bytes: 0,
     parity_samples: 0,
@@ -110,6 +112,7 @@ impl VersionChecker<'_> {
         let Some(stored) = self.locate(to_check).await? else {
             return Ok(CheckOutcome::Gone);
         };
+
         let read = if let Some(body) = &stored.remote {
             let read = match self.read_remote(to_check, body, stored.size).await {
                 Err(ReadError::Corrupt(why)) if stored.body.named_chunks().len() > 0 => {
@@ -127,6 +130,7 @@ impl VersionChecker<'_> {
         } else {
             self.read_chunks(to_check, &stored).await
         };
+
         if matches!(
             read,
             Ok(CheckOutcome::Read {
@@ -138,6 +142,8 @@ impl VersionChecker<'_> {
         {
             return Ok(CheckOutcome::Undecryptable(error));
         }
+
+        // A failure counts only if the version is still stored in the same place.
         let Err(error) = read else {
             return read;
         };
@@ -185,7 +191,7 @@ impl VersionChecker<'_> {
         to_check: &VersionToCheck,
         stored: &VersionLocation,
     ) -> Result<CheckOutcome, ReadError> {
-        // An inline body is in the same record as its state, so it cannot be missing.
+        // A quick check skips an inline body. It is stored in the same record as the metadata, so it cannot be missing.
         if !self.is_quick() && !holds(&self.read_state(&stored.row, true).await?, to_check) {
             return Ok(MOVED);
         }
@@ -210,6 +216,7 @@ impl VersionChecker<'_> {
             chunks.retain(|chunk| chunk.id == id || chunk.id.0 == chunk_of(id.0));
             next = 0;
         }
+
         let (mut parity_samples, mut indexed, first) = (0, BTreeSet::new(), next);
         for batch in chunks
             .get(next..)
@@ -220,6 +227,7 @@ impl VersionChecker<'_> {
                 let ahead = &chunks[next..chunks.len().min(next + LOOKUPS_AT_ONCE)];
                 indexed = self.coordinator.indexed_chunks(ahead).await;
             }
+
             let reads: Vec<_> = batch
                 .iter()
                 .filter(|chunk| !indexed.contains(&chunk.id))
@@ -227,6 +235,7 @@ impl VersionChecker<'_> {
                 .collect();
             bytes += (batch.len() - reads.len()) as u64;
             bytes += try_join_all(reads).await?.into_iter().sum::<u64>();
+
             if next.is_multiple_of(PARITY_SAMPLE_EVERY) {
                 match self.coordinator.check_parity(batch[0]).await {
                     Some(true) => parity_samples += 1,
@@ -234,12 +243,14 @@ impl VersionChecker<'_> {
                     None => {}
                 }
             }
+
             next += batch.len();
             let has_answers = chunks.get(next).is_some_and(|it| indexed.contains(&it.id));
             if began.elapsed() >= self.budget && !has_answers {
                 break;
             }
         }
+
         Ok(CheckOutcome::Read {
             bytes,
             parity_samples,
@@ -260,6 +271,7 @@ impl VersionChecker<'_> {
                 next_chunk: None,
             });
         }
+
         let remote = self.tiers.open_body_fresh(body, size).await?;
         let (count, began) = (remote.list.chunks.len(), Instant::now());
         let (mut next, mut bytes) = (to_check.first_chunk, 0);
@@ -278,6 +290,7 @@ impl VersionChecker<'_> {
                 break;
             }
         }
+
         Ok(CheckOutcome::Read {
             bytes,
             parity_samples: 0,
@@ -285,7 +298,8 @@ impl VersionChecker<'_> {
         })
     }
 
-    /// Returns how many of the body's bytes were read. A sealed chunk is checked by its MAC, which needs no key.
+    /// Checks one chunk, and returns how many of the body's bytes were read. An encrypted chunk is checked by its MAC, which
+    /// needs no key.
     async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, CheckError> {
         let failed = |error| CheckError {
             error,
@@ -327,6 +341,7 @@ mod tests {
         put_text(object, "one", PutOptions::default())
             .await
             .unwrap();
+
         let to_check = VersionToCheck {
             key: key.clone(),
             version: object.state().await.unwrap().versions().newest.unwrap(),
