@@ -13,7 +13,7 @@ use ringfort_s3::ownership::ObjectOwnership;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How a gateway speaks S3. Components are passed to constructors, never kept here.
+/// The settings of a gateway's S3 listener. Components are passed to constructors, never kept here.
 #[derive(Clone, Debug)]
 pub struct GatewayConfig {
     /// The region that signatures must name, and that buckets are in.
@@ -22,11 +22,11 @@ pub struct GatewayConfig {
     pub allow_any_region: bool,
     /// Whether clients may create buckets with names that AWS keeps for its own features.
     pub allow_reserved_bucket_names: bool,
-    /// Patterns for the origins whose pages may send any request, unless its bucket has CORS rules.
+    /// Patterns for the web origins that may send any cross-origin request. A bucket's own CORS rules take precedence.
     pub cors_origins: Vec<String>,
-    /// Domains under which `<bucket>.<domain>` names a bucket. Empty: only path style.
+    /// Domains under which `<bucket>.<domain>` names a bucket. If empty, only path-style requests work.
     pub base_domains: Vec<String>,
-    /// Whether it serves websites instead of S3. The domains above are then website domains.
+    /// Whether the gateway serves websites instead of S3. `base_domains` are then website domains.
     pub is_website: bool,
     /// Where this process serves the console, for browsers that open the S3 port.
     pub console_address: Option<SocketAddr>,
@@ -42,34 +42,35 @@ pub struct GatewayConfig {
     pub default_object_ownership: ObjectOwnership,
     /// OpenID Connect providers whose tokens can be exchanged for credentials.
     pub oidc_issuers: Vec<Issuer>,
-    /// Their tokens must name one of these audiences.
+    /// An OpenID Connect token must name one of these audiences.
     pub oidc_audiences: Vec<String>,
     /// Where encryption keys come from.
     pub kms: KmsConfig,
-    /// How imports reach their sources, and replication its remotes.
+    /// The HTTP client with which imports and replication reach other stores.
     pub source_client: SourceClient,
-    /// How events reach webhooks.
+    /// The HTTP client that delivers events to webhooks.
     pub webhook_client: WebhookClient,
-    /// Connections served at once. One more evicts an unauthenticated or idle one.
+    /// The most connections served at once. At the limit, a new connection evicts an unauthenticated or idle one.
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
     pub requests_max: usize,
     /// How long a request's head may take, from its first byte.
     pub head_timeout: Duration,
-    /// How long an idle connection stays open. Longer than clients keep one (AWS' SDK for Go: 90 s): a request that
-    /// is sent just as the connection closes gets no answer.
+    /// How long an idle connection stays open. This should be longer than clients keep theirs (90 s in the AWS SDK for Go),
+    /// because a request that is sent just as the gateway closes the connection gets no response.
     pub idle_timeout: Duration,
-    /// A body must deliver [`GatewayConfig::body_window_min_bytes`] in each such span of waiting for the client.
+    /// The window for detecting slow uploads. For every such period that the gateway spends waiting, the client must send at
+    /// least [`GatewayConfig::body_window_min_bytes`].
     pub body_timeout: Duration,
     /// See [`GatewayConfig::body_timeout`].
     pub body_window_min_bytes: u64,
-    /// A client must read some of its answer in each such span, or its connection is cut. Long, because programs process
-    /// what they have read before they read on.
+    /// A connection is closed if the client reads nothing of its response for this long. The default is long, because programs
+    /// process what they have read before they read on.
     pub download_stall_timeout: Duration,
-    /// The same while more than a sixteenth of [`GatewayConfig::requests_max`] are in flight: an unread answer
-    /// still counts as one of them, and holds up to 12 MiB.
+    /// Replaces `download_stall_timeout` while more than a sixteenth of [`GatewayConfig::requests_max`] requests are in flight.
+    /// An unread response still counts as a request, and holds up to 12 MiB.
     pub crowded_stall_timeout: Duration,
-    /// How long a day of lifecycle rules lasts. Only tests make it shorter than 24 hours; the same on every gateway.
+    /// How long a day of lifecycle rules lasts. It must be the same on every gateway. Only tests make it shorter than 24 hours.
     pub lifecycle_day: Duration,
     /// How often the destination of each replicated bucket is checked. Only tests change it.
     pub replication_check_every: Duration,
@@ -77,8 +78,7 @@ pub struct GatewayConfig {
     pub verification: VerificationPace,
     /// The minimum size of every part of an upload but the last. Only tests make it smaller than S3's.
     pub part_bytes_min: u64,
-    /// Once shutdown has begun, `/health/ready` says so for this long before new connections are refused, so that a
-    /// load balancer can turn away first.
+    /// How long `/health/ready` reports a shutdown before new connections are refused, so that load balancers have time to react.
     pub drain_delay: Duration,
     /// How long open requests may go on once shutdown has begun.
     pub shutdown_grace: Duration,

@@ -39,7 +39,7 @@ pub const ANSWERS_CUT: &str = "ringfort_s3_answers_cut_total";
 /// Requests refused or slowed down by a rate limit, by kind of holder.
 pub const RATE_LIMITED: &str = "ringfort_rate_limited_total";
 
-/// What any request may be answered with. Statuses that only a broken client meets come with their first answer.
+/// The error statuses that any operation can return. Statuses that only a broken client causes get their series on first use.
 const STATUSES_OF_ALL: [u16; 6] = [400, 403, 404, 500, 501, 503];
 
 /// Describes each metric to the recorder. Call once per process, after the recorder is installed.
@@ -47,6 +47,7 @@ pub fn describe() {
     ringfort_import::metrics::describe();
     ringfort_kms::metrics::describe();
     ringfort_replication::metrics::describe();
+
     describe_counter!(
         REQUESTS,
         "Completed requests. An error in the body of a 200 counts with its own status. Labels: `operation`, `status`."
@@ -81,6 +82,7 @@ pub fn describe() {
         ANSWERS_CUT,
         "Responses that ended before the body was complete."
     );
+
     describe_counter!(
         LIFECYCLE_REMOVED,
         "Objects, versions, delete markers and uploads that rules have removed. Labels: `what` (`object`, `older-version`, \
@@ -100,6 +102,7 @@ pub fn describe() {
         LIFECYCLE_FAILED,
         "Keys that were skipped until the next day, and interrupted runs; the log has the reason."
     );
+
     ringfort_feed::metrics::describe();
     describe_tiers();
     describe_counter!(
@@ -140,12 +143,12 @@ fn describe_tiers() {
     );
 }
 
-/// A request met the rate limit of an access key or a bucket: it was refused or slowed down.
+/// Counts a request that a rate limit has refused or slowed down.
 pub(crate) fn rate_limited(whose: &'static str, effect: &'static str) {
     counter!(RATE_LIMITED, "effect" => effect, "of" => whose).increment(1);
 }
 
-/// A counter that appears with its first event has no rise that an alert could see
+/// Creates the counters with the value zero. If a counter first appeared with the value 1, alerts would miss that increase
 /// (<https://prometheus.io/docs/practices/instrumentation/#avoid-missing-metrics>).
 fn begin_at_zero() {
     for name in [
@@ -158,6 +161,7 @@ fn begin_at_zero() {
     ] {
         counter!(name).increment(0);
     }
+
     for whose in ["bucket", "account"] {
         counter!(QUOTA_EXCEEDED, "of" => whose).increment(0);
     }
@@ -173,6 +177,7 @@ fn begin_at_zero() {
     }
     let kinds = ["object", "older-version", "delete-marker", "upload"];
     lifecycle_removed(kinds.map(|what| (what, 0)), 0);
+
     for operation in Operation::served() {
         let name = operation.name();
         for status in STATUSES_OF_ALL.iter().chain(statuses_of(operation)) {
@@ -194,7 +199,7 @@ fn begin_at_zero() {
     }
 }
 
-/// An operation's successes, and the refusals that belong to it.
+/// Returns an operation's success statuses, and the error statuses that are specific to it.
 const fn statuses_of(operation: Operation) -> &'static [u16] {
     match operation {
         Operation::GetObject | Operation::HeadObject | Operation::GetPart => {
@@ -222,8 +227,8 @@ fn requests(operation: &'static str, status: u16) -> Counter {
     counter!(REQUESTS, "operation" => operation, "status" => status.to_string())
 }
 
-/// Series that every request counts in, kept from their first use: finding one by its name and labels costs far more than
-/// counting. A process installs its recorder once, before anything counts.
+/// Caches the handles of metrics that every request updates, because looking one up by name and labels costs far more than
+/// updating it. The handles stay valid, because a process installs its recorder once, before any metric is used.
 struct MetricCache<K, S>(RwLock<BTreeMap<K, S>>);
 
 impl<K: Ord, S> MetricCache<K, S> {
@@ -239,7 +244,7 @@ impl<K: Ord, S> MetricCache<K, S> {
     }
 }
 
-/// One request answered.
+/// Counts a completed request, and records its duration.
 pub fn request_done(operation: &'static str, status: u16, took: Duration) {
     static SERIES: MetricCache<(u16, &str), (Counter, Histogram)> = MetricCache::new();
     let find = || {
@@ -253,13 +258,13 @@ pub fn request_done(operation: &'static str, status: u16, took: Duration) {
     crate::traffic::count_request(operation, status, took);
 }
 
-/// Bytes of a request's body.
+/// Counts bytes of a request body.
 pub fn bytes_received(operation: &'static str, bytes: u64) {
     count_bytes(BYTES_RECEIVED, operation, bytes);
     crate::traffic::count_received(bytes);
 }
 
-/// Bytes of an answer's body.
+/// Counts bytes of a response body.
 pub fn bytes_sent(operation: &'static str, bytes: u64) {
     count_bytes(BYTES_SENT, operation, bytes);
     crate::traffic::count_sent(operation, bytes);
@@ -273,22 +278,22 @@ fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {
     }
 }
 
-/// A handler panicked.
+/// Counts a handler that panicked.
 pub fn panicked() {
     counter!(PANICS).increment(1);
 }
 
-/// A head was refused by the guard.
+/// Counts a request head that was refused before it was parsed.
 pub fn head_refused() {
     counter!(HEADS_REFUSED).increment(1);
 }
 
-/// A client of a TLS port did not get as far as a request.
+/// Counts a connection to a TLS port that did not complete its handshake.
 pub fn handshake_failed() {
     counter!(HANDSHAKES_FAILED).increment(1);
 }
 
-/// An answer's body was cut short.
+/// Counts a response whose body was cut short.
 pub fn answer_cut() {
     counter!(ANSWERS_CUT).increment(1);
 }
@@ -297,14 +302,14 @@ pub fn answer_cut() {
 pub struct InFlight(&'static Gauge);
 
 impl InFlight {
-    /// One more of [`REQUESTS_IN_FLIGHT`].
+    /// Raises [`REQUESTS_IN_FLIGHT`] until the result is dropped.
     #[must_use]
     pub fn request() -> Self {
         static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
         Self::new(&SERIES)
     }
 
-    /// One more of [`CONNECTIONS`].
+    /// Raises [`CONNECTIONS`] until the result is dropped.
     #[must_use]
     pub fn connection() -> Self {
         static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(CONNECTIONS));

@@ -1,4 +1,4 @@
-//! Whether requests keep failing through the store's fault. No IO.
+//! Tracks whether requests keep failing through the store's own fault, for the health report. No IO.
 
 use parking_lot::Mutex;
 use ringfort_wire::message::{Failures, S3Report};
@@ -6,10 +6,11 @@ use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So many failures over so long are more than a restart or a change of the layout causes.
+/// Failures are reported once there are `FAILURES_MIN` of them over at least `LASTS`. A restart or a layout change causes less.
 const FAILURES_MIN: u64 = 3;
 const LASTS: Duration = Duration::from_secs(12);
-/// A series ends this long after its last failure if a request has succeeded since, and otherwise after the longer time.
+/// A series of failures ends this long after the last one, if a request has succeeded since. Otherwise it ends after
+/// `FORGOTTEN_AFTER`.
 const CURED_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 const CAUSE_MAX_CHARS: usize = 300;
@@ -26,14 +27,14 @@ pub(crate) struct Outcome<'a> {
     pub(crate) obstacle: Option<Obstacle>,
 }
 
-/// The recent results of a gateway.
+/// The recent outcomes of a gateway's requests and self-tests.
 #[derive(Default)]
 pub(crate) struct Outcomes {
     reads: Mutex<Series>,
     pub(crate) writes: Mutex<Series>,
-    /// One probe that passes ends their series.
+    /// The outcomes of the gateway's self-tests. A single success ends their series of failures.
     pub(crate) probes: Mutex<Series>,
-    /// Why load balancers should use another gateway.
+    /// Set to the reason if load balancers should avoid this gateway.
     pub(crate) unfit: Mutex<Option<String>>,
 }
 
@@ -44,10 +45,11 @@ impl Outcomes {
         } else {
             &self.reads
         };
-        // A client can bring these obstacles on itself, and a stranger may find a request that trips a bug.
+        // Clients must not be able to make the store look unhealthy. So ignore the 503s that they can cause themselves, and 500s
+        // of unsigned requests, because a stranger may find a request that trips a bug.
         let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
-            // No request waits to count its success.
+            // If the lock is taken, skip counting this success rather than make the request wait.
             ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
             500 if it.is_signed => series.lock().fail(it.cause, it.held),
             503 if !is_excused => series.lock().fail(it.cause, it.held),
@@ -70,10 +72,11 @@ impl Outcomes {
 /// The latest series of failures among one kind of request.
 #[derive(Default)]
 pub(crate) struct Series {
-    /// The first failure, and the last.
+    /// The times of the first and the last failure.
     span: Option<(Instant, Instant)>,
     succeeded_at: Option<Instant>,
-    /// The longest wait for one of them. A client whose requests time out fails only rarely.
+    /// The longest that a failed request kept its client waiting. This counts too, because requests that time out produce few
+    /// failures.
     held: Duration,
     failures: Failures,
 }
@@ -95,7 +98,7 @@ impl Series {
         self.failures.cause = cause.chars().take(CAUSE_MAX_CHARS).collect();
     }
 
-    /// Whether the last request has failed, and no earlier than `since`.
+    /// Whether the most recent request failed, and did so at or after `since`.
     pub(crate) fn has_failed(&self, since: Instant) -> bool {
         self.succeeded_at.is_none() && self.span.is_some_and(|it| it.1 >= since)
     }

@@ -1,4 +1,5 @@
-//! A gateway tests itself, and leaves the load balancer if it fails where another one passes (docs/internals/design/health.md).
+//! The gateway's self-test. If it fails while another gateway passes, this gateway tells load balancers to avoid it
+//! (docs/internals/design/health.md).
 
 use crate::Gateway;
 use ringfort_catalog::CatalogError::{Busy, Write};
@@ -13,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The time for each step.
+/// The timeout for each step of a probe.
 const WITHIN: Duration = Duration::from_secs(6);
-/// After a failure, the pause grows from the first to the second.
+/// The shortest and the longest pause after a failed probe. The pause grows as the failures continue.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 /// Connects to the gateway's own port as a client does, and calls [`ask`].
@@ -24,7 +25,7 @@ pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
 /// Sends the probe's request.
 ///
 /// # Errors
-/// Unless the answer is 200.
+/// If the connection fails, or the status is not 200.
 pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     const REQUEST: &[u8] = b"GET /health/live HTTP/1.1\r\nHost: probe\r\nConnection: close\r\n\r\n";
     let mut status = [0; 12];
@@ -38,7 +39,7 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<
 }
 
 impl Gateway {
-    /// Reports how requests end, and probes until `shutdown` turns true.
+    /// Adds request outcomes to this process's health reports, and runs self-tests until `shutdown` turns true.
     pub fn start_probe(self: &Arc<Self>, port: PortCheck, shutdown: &watch::Receiver<bool>) {
         let (outcomes, is_draining) = (Arc::clone(&self.outcomes), self.is_draining.subscribe());
         let (coordinator, gateway) = (self.coordinator(), Arc::clone(self));
@@ -73,6 +74,7 @@ impl Gateway {
                 Ok(()) if writes => self.probe_catalog(true).await,
                 read => read,
             };
+
             if let Err(why) = result {
                 outcomes.probes.lock().fail(&why, Duration::ZERO);
                 let leaves = outcomes.report().probes.is_some()
@@ -83,6 +85,7 @@ impl Gateway {
                 sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
                 continue;
             }
+
             *outcomes.probes.lock() = Default::default();
             outcomes.probes.lock().succeed();
             *outcomes.unfit.lock() = None;
@@ -102,7 +105,7 @@ impl Gateway {
         if ahead_ms.unsigned_abs() > CLIENT_SKEW_MAX_MS {
             return Err("its clock is too far off to accept signatures".to_owned());
         }
-        // A gateway that is only busy has a free place in a moment.
+        // A gateway that is merely busy frees a request permit soon. One that is stuck does not.
         let has_place = timeout(WITHIN, self.requests.acquire()).await.is_ok();
         if !has_place {
             return Err("it is at its limit of requests, and none of them ends".to_owned());
@@ -113,14 +116,17 @@ impl Gateway {
     async fn probe_catalog(&self, writes: bool) -> Result<(), String> {
         let verb = if writes { "write" } else { "read" };
         match timeout(WITHIN, self.catalog().probe(writes)).await {
-            // These say nothing about this gateway.
+            // Contention and full disks are no fault of this gateway.
             Ok(Ok(()) | Err(Busy | Write(WriteError::Conflict | WriteError::Full))) => Ok(()),
             Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
             Err(_) => Err(format!("it cannot {verb} within {WITHIN:?}")),
         }
     }
 
-    /// An idle gateway's probe only reads. So if this one can read too, the other must show that it can do more.
+    /// Whether another gateway is doing better than this one.
+    ///
+    /// An idle gateway's probe only reads. So if this gateway can read too, a passed probe is not enough: the other one must have
+    /// served writes, or have a correct clock while ours is ahead.
     async fn can_another_serve(&self, can_read: bool) -> bool {
         let is_ahead = self.coordinator().clock_ahead_ms() > Some(0);
         let (mut all, _) = self.coordinator().process_reports().await;

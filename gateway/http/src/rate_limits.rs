@@ -1,7 +1,8 @@
 //! Enforces the rate limits of accounts, access keys and buckets, on each gateway separately.
 //!
-//! An excess request is refused before it does anything. Bytes are never refused: bodies are slowed down, in both directions. A
-//! slowed request holds its permit for longer, so a limited holder gets only a share of the permits.
+//! A request over the limit is refused before it does anything. Bytes are never refused: uploads and downloads are slowed down
+//! instead. A slowed request holds its request permit for longer, so each limited account, key or bucket may use only a share of
+//! the permits.
 //!
 //! Without a limit, a request only checks a flag.
 
@@ -19,16 +20,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After a pause, this much time's allowance may be used at once.
+/// The size of a burst: after a pause, the allowance for this much time may be used at once.
 const BURST: Duration = Duration::from_secs(1);
-/// The transfers of a holder with a byte limit get at most 1/`SHARE` of all request permits.
+/// An account, key or bucket with a byte limit may use at most 1/`SHARE` of all request permits for transfers.
 const SHARE: usize = 4;
 /// How often a waiting transfer checks whether the limit has changed.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
-/// How many holders are remembered.
+/// How many limiters are kept before the idle ones are dropped.
 const REMEMBERED: usize = 10_000;
 
-/// Who has a limit.
+/// The account, access key or bucket that a rate limit applies to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum LimitScope {
     Account(String),
@@ -37,12 +38,12 @@ enum LimitScope {
 }
 
 impl LimitScope {
-    /// The access key, or the one whose limit it shares.
+    /// Returns the scope of an access key. If the key shares another key's limit, this is the other key's scope.
     fn of_key(key: &AccessKey) -> Self {
         Self::Key(key.limit_holder().to_owned())
     }
 
-    /// Its kind, for metrics and for people.
+    /// Returns the kind of scope, as a metric label and as words for error messages.
     fn kind(&self) -> (&'static str, &'static str) {
         match self {
             Self::Account(_) => ("account", "account"),
@@ -52,7 +53,7 @@ impl LimitScope {
     }
 }
 
-/// A holder's recent usage.
+/// The limit and the recent usage of one account, key or bucket.
 #[derive(Debug)]
 struct RateLimiter {
     limit: RateLimit,
@@ -72,10 +73,10 @@ impl RateLimiter {
         }
     }
 
-    /// Admits one more request or transfer. `false`: it would exceed the limit.
+    /// Admits one more request or transfer. Returns `false` if that would exceed the limit.
     fn enter(&mut self, now: Duration, is_transfer: bool, transfers_max: usize) -> bool {
         if let Some(bytes) = self.limit.bytes.filter(|_| is_transfer) {
-            // So many that none of them stands still for long.
+            // Admit only as many transfers as can each get the minimum rate, so that none stalls for long.
             let fed = usize::try_from(bytes / RateLimit::BYTES_MIN).unwrap_or(usize::MAX);
             if self.transfers >= fed.min(transfers_max).max(1) {
                 return false;
@@ -89,30 +90,30 @@ impl RateLimiter {
         true
     }
 
-    /// Takes bytes, in turn; `None`: they are not limited.
+    /// Queues `bytes` for transfer, and returns their place in the queue. Returns `None` if there is no byte limit.
     fn take(&mut self, now: Duration, bytes: u64) -> Option<Turn> {
         let rate = Rate::new(self.limit.bytes?, BURST);
         Some(self.bytes.take(rate, now, bytes))
     }
 
-    /// How much longer a turn has to wait under the current limit.
+    /// Returns how much longer the bytes queued as `turn` must wait under the current limit.
     fn wait(&mut self, now: Duration, turn: Turn) -> Duration {
         let rate = self.limit.bytes.map(|limit| Rate::new(limit, BURST));
         rate.map_or(Duration::ZERO, |rate| self.bytes.wait(turn, rate, now))
     }
 }
 
-/// The rate limits that a gateway keeps.
+/// The rate limiters of one gateway.
 pub(crate) struct RateLimits {
     flows: Mutex<HashMap<LimitScope, Arc<Mutex<RateLimiter>>>>,
-    /// Whether there is a flow at all.
+    /// Whether `flows` has any entries. It lets requests skip the lock while no limits are in use.
     is_used: AtomicBool,
     transfers_max: usize,
     began: Instant,
 }
 
 impl RateLimits {
-    /// For a gateway that handles `requests_max` requests at once.
+    /// Creates the limiters for a gateway that handles `requests_max` requests at once.
     pub(crate) fn new(requests_max: usize) -> Self {
         Self {
             flows: Mutex::default(),
@@ -143,7 +144,7 @@ impl RateLimits {
         self.enter_signed(&mut Throttle::default(), key, false)
     }
 
-    /// The key comes first, so that requests beyond its own limit do not use up the account's.
+    /// Checks the key's limit, and then its account's. In this order, requests over the key's limit do not use up the account's.
     fn enter_signed(
         &self,
         pace: &mut Throttle,
@@ -153,7 +154,8 @@ impl RateLimits {
         self.enter(pace, key.rate_limit, is_transfer, || {
             LimitScope::of_key(key)
         })?;
-        // The admin token's stand-in key knows no limit, and must not reset the account's allowance.
+        // Without an account limit, `enter` would remove the account's limiter. The key that stands in for the admin token never
+        // carries that limit, and must not reset the account's allowance.
         if key.account_limit.is_none() {
             return Ok(());
         }
@@ -188,10 +190,12 @@ impl RateLimits {
         if limit.is_none() && !self.is_used.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let holder = holder();
         let Some(flow) = self.flow(&holder, limit) else {
             return Ok(());
         };
+
         let (kind, name) = holder.kind();
         let now = self.began.elapsed();
         if !flow.lock().enter(now, is_transfer, self.transfers_max) {
@@ -202,6 +206,7 @@ impl RateLimits {
                 format!("Please reduce your request rate: the {name} has reached its limit."),
             ));
         }
+
         pace.0.push(Arc::new(AdmittedRequest {
             flow,
             kind,
@@ -212,11 +217,12 @@ impl RateLimits {
         Ok(())
     }
 
-    /// A holder's flow, with its current limit; `None`: it no longer has a limit.
+    /// Returns the limiter of `holder`, updated to `limit`. If there is no limit any more, removes the limiter and returns
+    /// `None`.
     fn flow(&self, holder: &LimitScope, limit: RateLimit) -> Option<Arc<Mutex<RateLimiter>>> {
         let mut flows = self.flows.lock();
         if limit.is_none() {
-            // What is still under way goes on without a limit.
+            // Lift the limit for transfers that are still running, too.
             if let Some(flow) = flows.remove(holder) {
                 flow.lock().limit = limit;
             }
@@ -224,7 +230,7 @@ impl RateLimits {
             return None;
         }
         if flows.len() >= REMEMBERED && !flows.contains_key(holder) {
-            // Flows with requests under way are needed.
+            // Keep only the limiters that running requests use.
             flows.retain(|_, flow| Arc::strong_count(flow) > 1);
         }
         self.is_used.store(true, Ordering::Relaxed);
@@ -277,7 +283,7 @@ impl Drop for AdmittedRequest {
     }
 }
 
-/// How fast the bodies of a request may move: by the limits of its access key and its bucket.
+/// The byte limits that apply to a request's upload and download: those of its access key, account and bucket.
 #[derive(Clone, Default)]
 pub(crate) struct Throttle(Vec<Arc<AdmittedRequest>>);
 

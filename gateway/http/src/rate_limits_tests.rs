@@ -1,4 +1,4 @@
-//! Rate limits under a clock that stands still until all wait for it.
+//! Tests of rate limits, with tokio's paused clock.
 
 use super::*;
 use futures_util::FutureExt as _;
@@ -37,7 +37,7 @@ async fn a_request_too_many_is_told_to_slow_down() {
     assert_eq!(admitted(), 3);
     let refused = enter(&limits, three, Operation::HeadObject).map(drop);
     assert_eq!(refused.unwrap_err().code, ErrorCode::SlowDown);
-    // Others have nothing to do with it, and a limit that is lifted is lifted at once.
+    // The key's limit does not affect other limiters, and lifting it takes effect at once.
     let mut pace = Throttle::default();
     let mut other = bucket("other", "a");
     other.rate_limit = limit(Some(1), None);

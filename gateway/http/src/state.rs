@@ -1,4 +1,4 @@
-//! What the requests of a gateway share.
+//! The state that all requests of a gateway share.
 
 use crate::config::GatewayConfig;
 use crate::exchange::TaskRegistry;
@@ -45,17 +45,18 @@ pub struct Gateway {
     pub(crate) archives: Semaphore,
     unverified_bodies: Semaphore,
     tasks: Arc<TaskRegistry>,
-    /// A random id of this process: the second half of a request's name.
+    /// A random id of this process. Responses carry it in `x-amz-id-2`, beside the request id.
     host_id: String,
     pub(crate) is_draining: watch::Sender<bool>,
 }
 
 impl Gateway {
-    /// A gateway over this coordinator.
+    /// Creates a gateway that reaches the cluster through this coordinator.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, config: GatewayConfig) -> Arc<Self> {
         crate::metrics::describe();
         let id = coordinator.environment().random_id();
+
         let mut verifier = Verifier::new(config.region.clone());
         if config.allow_any_region {
             verifier = verifier.allowing_any_region();
@@ -63,6 +64,7 @@ impl Gateway {
         if config.allow_signature_v2 {
             verifier = verifier.allowing_version_2(config.base_domains.clone());
         }
+
         let catalog =
             Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
         let objects = Objects::new(catalog.clone())
@@ -73,6 +75,7 @@ impl Gateway {
             .with_lifecycle_day(config.lifecycle_day)
             .with_part_bytes_min(config.part_bytes_min)
             .with_default_encryption(config.default_encryption.clone());
+
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));
         let replicator = Replicator::new(catalog.clone(), config.source_client.clone())
@@ -82,6 +85,7 @@ impl Gateway {
             replicator.clone(),
             config.replication_check_every,
         );
+
         Arc::new(Self {
             damage: DamageLog::new(objects.clone(), config.verification),
             tiers: Tiers::new(objects.clone()),
@@ -111,7 +115,8 @@ impl Gateway {
         })
     }
 
-    /// The same buckets as websites, for a listener of their own: `<bucket>.<domain>`, or the bucket's name alone.
+    /// Returns a gateway that serves the same buckets as websites, for a separate listener. A website's host is
+    /// `<bucket>.<domain>`, or just the bucket's name.
     #[must_use]
     pub fn websites(&self, domains: Vec<String>) -> Arc<Self> {
         Arc::new(Self {
@@ -144,13 +149,14 @@ impl Gateway {
         })
     }
 
-    /// The coordinator of its quorums.
+    /// The coordinator that performs quorum reads and writes.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }
 
-    /// Hold this to read a body before its signature can be checked. Strangers who send theirs slowly must leave room for others.
+    /// Returns a permit for reading a body whose signature can only be checked afterwards. The permits are limited, so that
+    /// unauthenticated clients that send slowly cannot block all other requests.
     pub(crate) fn admit_unverified(&self) -> Result<SemaphorePermit<'_>, S3Error> {
         let busy = |_| refusal(&S3Error::slow_down("this gateway reads too many forms").into());
         self.unverified_bodies.try_acquire().map_err(busy)
@@ -177,7 +183,7 @@ impl Gateway {
         &self.objects
     }
 
-    /// The versions that cannot be read.
+    /// The log of versions that cannot be read.
     #[must_use]
     pub fn damage(&self) -> &DamageLog {
         &self.damage
@@ -218,7 +224,7 @@ impl Gateway {
         &self.identities
     }
 
-    /// Its settings.
+    /// The gateway's settings.
     #[must_use]
     pub fn config(&self) -> &GatewayConfig {
         &self.config

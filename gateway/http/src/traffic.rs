@@ -11,7 +11,7 @@ static BYTES_RECEIVED: AtomicU64 = AtomicU64::new(0);
 static BYTES_SENT: AtomicU64 = AtomicU64::new(0);
 static LATENCIES: [AtomicU32; 32] = [const { AtomicU32::new(0) }; 32];
 
-/// Probes of load balancers are not traffic.
+/// The operation name of load balancers' health checks, which do not count as traffic.
 const PROBE: &str = "Health";
 
 /// Returns the counts and resets them.

@@ -18,17 +18,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How much of a refused body [`BodyProgress::discard_rest`] reads: more than the parts of most uploads.
+/// The most bytes of a refused body that [`BodyProgress::discard_rest`] reads. This exceeds the part size of most uploads.
 const DISCARD_BYTES_MAX: u64 = 128 << 20;
-/// For how long.
+/// The most time that [`BodyProgress::discard_rest`] spends reading.
 const DISCARD_MAX: Duration = Duration::from_secs(10);
 
-/// How much of a body has been read, shared with the code that answers.
+/// How much of a request body has been read. It is shared with the code that sends the response.
 #[derive(Default)]
 pub(crate) struct BodyProgress {
     is_at_end: AtomicBool,
     received: AtomicU64,
-    /// The body, once its reader has given it up.
+    /// The unread rest of the body, once the handler has dropped its `RequestBody`.
     rest: Mutex<Option<hyper::body::Incoming>>,
 }
 
@@ -43,7 +43,7 @@ impl BodyProgress {
         self.received.load(Ordering::Relaxed)
     }
 
-    /// Reads what the handler has left of the body, within limits.
+    /// Reads and discards the part of the body that the handler left unread, up to a limit of bytes and time.
     pub(crate) async fn discard_rest(&self) {
         let Some(mut rest) = self.rest.lock().take() else {
             return;
@@ -56,7 +56,7 @@ impl BodyProgress {
                 bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
             }
         };
-        // The answer is the same either way, and closes the connection.
+        // A timeout does not matter: the response is the same, and the connection closes after it.
         let _ = tokio::time::timeout(DISCARD_MAX, discard).await;
     }
 
@@ -68,14 +68,14 @@ impl BodyProgress {
 
 /// A request's body as it arrives.
 pub(crate) struct RequestBody {
-    /// `None` only while it is dropped.
+    /// The body from hyper. Only `drop` takes it out.
     body: Option<hyper::body::Incoming>,
     pub(crate) progress: Arc<BodyProgress>,
     timeout: BodyTimeout,
     pace: Throttle,
-    /// Whether an operation has begun to store it, and so cannot start over.
+    /// Whether an operation has begun to store the body. From then on, the operation cannot start over.
     pub(crate) is_consumed: bool,
-    /// For a form: its file, which alone counts as the body.
+    /// The file of an HTML form upload. Operations see only this file as the body.
     pub(super) file: Option<FormFile>,
 }
 
@@ -90,8 +90,10 @@ struct BodyTimeout {
 }
 
 impl BodyTimeout {
-    /// How much longer to wait after `silence`. A window may begin in the middle of a silence. The whole silence counts, or a
-    /// client that stalls after sending many bytes would get two windows.
+    /// Returns how much longer to wait for a client that has been silent for `silence`.
+    ///
+    /// All of the silence counts, even if it began in the previous window. Otherwise a client that stalls after sending many
+    /// bytes would get two windows.
     fn left(&self, silence: Duration) -> Duration {
         self.window.saturating_sub(self.waited + silence)
     }
@@ -104,7 +106,8 @@ impl BodyTimeout {
         is_enough
     }
 
-    /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts: a slow disk is not its fault.
+    /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts, so a slow disk cannot time it
+    /// out.
     fn record_arrival(&mut self, silence: Duration, bytes: u64) {
         self.waited += silence;
         self.window_bytes += bytes;
@@ -141,7 +144,7 @@ impl RequestBody {
         self.progress.received()
     }
 
-    /// From now on, reads at this pace.
+    /// Applies these rate limits to all further reads.
     pub(crate) fn set_throttle(&mut self, pace: &Throttle) {
         self.pace = pace.clone();
     }
@@ -151,8 +154,7 @@ impl RequestBody {
         self.progress.is_at_end()
     }
 
-    /// The next bytes; `None` at the end. The first call asks the client for the body, if it is holding it back (`Expect:
-    /// 100-continue`).
+    /// Returns the next bytes, or `None` at the end. The first call sends `100 Continue` if the client is waiting for it.
     ///
     /// # Errors
     /// `RequestTimeout` if the client sends too little for too long, `IncompleteBody` if it disconnects.
@@ -166,6 +168,7 @@ impl RequestBody {
                 Err(_) if self.timeout.start_next_window() => continue,
                 Err(_) => return Err(ErrorCode::RequestTimeout.into()),
             };
+
             return match frame {
                 None => {
                     self.progress.is_at_end.store(true, Ordering::Relaxed);
@@ -278,7 +281,7 @@ mod tests {
             timeout.record_arrival(Duration::ZERO, bytes);
             assert_eq!(silence_borne(&mut timeout), 20 * SECOND, "{bytes}");
         }
-        // In the middle of a window, with enough in it: the silence alone counts.
+        // A silence that begins in the middle of a window with enough bytes also gets one full window.
         let mut timeout = timeout();
         timeout.record_arrival(15 * SECOND, 10_000);
         assert_eq!(silence_borne(&mut timeout), 20 * SECOND);

@@ -33,7 +33,8 @@ impl RequestBody {
         Err(front.refuse_end())
     }
 
-    /// The next bytes of the file; `None` once the form has ended properly.
+    /// Returns the next bytes of the form's file, or `None` once the form has ended properly. Without a form, reads the plain
+    /// body.
     pub(super) async fn next_of_file(&mut self) -> Result<Option<Bytes>, S3Error> {
         loop {
             if let Some(piece) = self.file.as_mut().and_then(|file| file.ready.pop_front()) {

@@ -17,19 +17,20 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How often a space is sent. Clients and proxies give up after 30 s or more of silence.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// A pending document.
+/// A response body that sends whitespace until its XML document is ready.
 pub(crate) struct KeepAliveBody {
-    /// The document with its declaration; `None`: there will be none, and the answer must not look complete.
+    /// Resolves to the document, including its XML declaration. If it resolves to `None`, the response must be aborted so that it
+    /// does not look complete.
     document: BoxFuture<'static, Option<Bytes>>,
     next: Option<Pin<Box<Sleep>>>,
     error: Option<Outcome>,
 }
 
-/// The error that the request ends with, if any.
+/// A future for the error code that the request ends with, if any.
 pub(crate) type Outcome = BoxFuture<'static, Option<ErrorCode>>;
 
 impl KeepAliveBody {
-    /// Sends whitespace until the document is ready. `error`: the outcome, for the log.
+    /// Creates a body that sends whitespace until `document` is ready. `error` supplies the request's outcome for the log.
     pub(crate) fn new(
         document: impl Future<Output = Option<Bytes>> + Send + 'static,
         error: impl Future<Output = Option<ErrorCode>> + Send + 'static,
@@ -46,7 +47,7 @@ impl KeepAliveBody {
         self.error.take()
     }
 
-    /// The next bytes, and whether they are the last. `None`: there is no document.
+    /// Returns the next bytes, and whether they are the last. Returns `None` if the work ended without a document.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<(Bytes, bool)>> {
         let Some(next) = &mut self.next else {
             self.next = Some(Box::pin(sleep(EVERY)));

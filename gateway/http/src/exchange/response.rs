@@ -22,12 +22,12 @@ pub(crate) enum ResponseBody {
     Stream {
         /// The bytes.
         stream: BodyStream,
-        /// How many remain.
+        /// The number of bytes still to send.
         left: u64,
     },
     /// A document that is still being produced.
     Lasting(KeepAliveBody),
-    /// Lines for as long as the client listens.
+    /// A stream of lines that continues for as long as the client listens.
     Endless(BoxStream<'static, Bytes>),
 }
 
@@ -50,14 +50,14 @@ impl ResponseBody {
     }
 }
 
-/// An answer without a body.
+/// Builds a response without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(ResponseBody::Empty);
     *response.status_mut() = status;
     response
 }
 
-/// A document as an answer.
+/// Builds a 200 response with an XML document.
 pub(crate) fn xml(document: String) -> Response {
     let mut response = Response::new(ResponseBody::Full(document.into()));
     response

@@ -1,4 +1,5 @@
-//! Work that may take minutes: it runs as its own task, which an SDK's retry of the same call joins.
+//! Runs requests that may take minutes in tasks of their own. An SDK's retry waits for the existing task instead of starting
+//! another.
 
 use super::{Response, ResponseBody};
 use crate::metrics;
@@ -17,17 +18,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long an answer is held back so that its status can still reflect the outcome.
+/// How long to wait for the outcome, and thus the real status, before starting a 200 response.
 pub(crate) const RESULT_WAIT: Duration = Duration::from_secs(5);
-/// The same while the request may still be refused: shorter than any SDK's timeout (AWS SDK for Java: 30 s).
+/// Replaces [`RESULT_WAIT`] while the request may still be refused. It is shorter than any SDK's timeout (30 s in the AWS SDK for
+/// Java).
 pub(crate) const CHECKING_WAIT: Duration = Duration::from_secs(20);
-/// How long a slow success is kept for a client that has timed out and retries.
+/// How long the result of a slow, successful request is kept for a client that has timed out and retries.
 const RESULT_TTL: Duration = Duration::from_secs(60);
 
 /// The progress of a request's work.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum TaskStage {
-    /// It may still be refused.
+    /// The request is being checked, and may still be refused.
     #[default]
     Checking,
     Working,
@@ -66,7 +68,7 @@ impl BufferedResponse {
     }
 }
 
-/// The work of a request.
+/// Tracks the progress of a long-running request, and whether anyone still wants its outcome.
 #[derive(Default)]
 pub(crate) struct RequestTask {
     stage: watch::Sender<TaskStage>,
@@ -109,7 +111,8 @@ pub(crate) struct TaskWaiter {
 }
 
 impl TaskWaiter {
-    /// The outcome, if it is ready before something must be sent to the client. Work that can no longer be refused gets `limit`.
+    /// Waits for the outcome, and returns `None` if the response has to start without it. Counting from `began`, waits up to
+    /// [`CHECKING_WAIT`] while the request may still be refused, and up to `limit` once it is accepted.
     pub(crate) async fn within(
         &mut self,
         began: Instant,
@@ -119,7 +122,7 @@ impl TaskWaiter {
         let begun = timeout_at(began + CHECKING_WAIT, self.stage.wait_for(is_begun)).await;
         if begun.is_ok_and(|begun| begun.is_ok()) {
             let done = self.stage.wait_for(TaskStage::is_done);
-            // Done, timed out or shutting down: the stage tells which.
+            // Ignore why the wait ended, because `try_outcome` looks at the stage itself.
             let _ = timeout_at(began + limit, done).await;
         }
         self.try_outcome()
@@ -132,12 +135,12 @@ impl TaskWaiter {
         }
     }
 
-    /// The outcome. The work stays wanted until this future ends or is dropped.
+    /// Waits for the outcome. This future keeps the work from being cancelled until it ends or is dropped.
     pub(crate) async fn outcome(self) -> Result<BufferedResponse, S3Error> {
         self.watch().await
     }
 
-    /// The outcome, for an observer that is no reason to keep working.
+    /// Waits for the outcome as a mere observer, without keeping the work from being cancelled.
     pub(crate) fn watch(&self) -> impl Future<Output = Result<BufferedResponse, S3Error>> + use<> {
         outcome(self.stage.clone())
     }
@@ -151,12 +154,13 @@ async fn outcome(mut stage: watch::Receiver<TaskStage>) -> Result<BufferedRespon
     }
 }
 
-/// Work in progress and recent successes, by the call that asked for them.
+/// The running and recently successful tasks, keyed by the digest that all tries of one SDK call share.
 #[derive(Default)]
 pub(crate) struct TaskRegistry(Mutex<HashMap<InvocationDigest, TaskWaiter>>);
 
 impl TaskRegistry {
-    /// Starts the work, unless an earlier attempt of the same call already has.
+    /// Spawns `run`, and returns a waiter for it. If an earlier try of the same call is running or has succeeded, waits for that
+    /// instead.
     pub(crate) fn enter(
         self: &Arc<Self>,
         call: Option<InvocationDigest>,
@@ -173,6 +177,7 @@ impl TaskRegistry {
             }
             tasks.insert(call, waiting.clone());
         }
+
         let (tasks, own) = (Arc::clone(self), Arc::clone(own));
         tokio::spawn(Timeline::inherit(async move {
             let began = Instant::now();
@@ -202,7 +207,7 @@ impl TaskRegistry {
     }
 }
 
-/// A panic in a handler is a bug: it is logged, not shown to the client.
+/// Runs a handler, and turns a panic into `InternalError`. The panic's message is logged, and not shown to the client.
 pub(crate) async fn catch_panic<T>(
     request_id: &str,
     work: impl Future<Output = Result<T, S3Error>>,

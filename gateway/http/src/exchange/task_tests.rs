@@ -1,4 +1,4 @@
-//! Work that lasts, under a clock that stands still until all wait for it.
+//! Tests of long-running requests, with tokio's paused clock.
 
 use super::*;
 use crate::exchange::xml;
@@ -10,7 +10,7 @@ fn made(document: &'static str) -> Result<BufferedResponse, S3Error> {
     BufferedResponse::of(xml(document.to_owned()))
 }
 
-/// Work that begins at once and takes so long; each run is counted.
+/// Returns work that is accepted at once, and ends with `outcome` after `takes`. Each run is counted in `runs`.
 fn run(
     runs: &Arc<AtomicUsize>,
     own: &Arc<RequestTask>,
@@ -80,7 +80,7 @@ async fn a_later_try_of_the_same_call_meets_the_first_or_its_success() {
     let first = ask(CALL, "first");
     let another = ask(Some([8; 16]), "another");
     sleep(RESULT_WAIT).await;
-    // Its client has given up.
+    // The client of the first try gives up.
     drop(first);
     assert_eq!(document_of(ask(CALL, "second")).await, "first");
     assert_eq!(document_of(another).await, "another");
@@ -123,6 +123,7 @@ async fn work_that_nobody_can_come_back_for_ends_with_its_client() {
             copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
             made("copy")
         };
+
         let waiting = tasks.enter(call, &own, copying);
         sleep(RESULT_WAIT).await;
         drop(waiting);

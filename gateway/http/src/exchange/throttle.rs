@@ -10,7 +10,7 @@ use ringfort_coordinator::BodyStream;
 /// The most that is sent at once, so that a throttled answer never pauses for long.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Sends an answer's body at this pace.
+/// Applies the request's rate limits to the body of its response.
 pub(crate) async fn throttle(mut response: Response, pace: Throttle) -> Response {
     if pace.is_unlimited() {
         return response;
@@ -74,12 +74,14 @@ mod tests {
         slower.rate_limit.bytes = Some(100_000);
         let entered = limits.enter_bucket(&mut pace, &slower, Operation::GetObject);
         entered.unwrap();
+
         let mut response = empty(StatusCode::OK);
         let whole = Bytes::from(vec![7; 1_100_000]);
         *response.body_mut() = ResponseBody::Stream {
             stream: Box::pin(stream::iter([Ok(whole.clone())])),
             left: whole.len() as u64,
         };
+
         let began = Instant::now();
         let mut response = throttle(response, pace).await;
         let ResponseBody::Stream { stream, .. } = response.body_mut() else {

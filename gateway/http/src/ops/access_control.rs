@@ -1,8 +1,8 @@
 //! GetBucketAcl, PutBucketAcl (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>), GetObjectAcl and
 //! PutObjectAcl; and the ACLs that other requests carry.
 //!
-//! If the bucket owner owns everything, the only ACL is full control for the owner. Asking for that ACL succeeds; any other is
-//! refused, as on S3.
+//! With `BucketOwnerEnforced`, ACLs are disabled and the bucket's owner has full control. Requesting exactly that ACL succeeds,
+//! and any other is refused, as on S3.
 
 use super::RequestContext;
 use crate::exchange::{Response, empty, xml};
@@ -18,12 +18,12 @@ use ringfort_s3::xml::access_control::{read_access_control, write_access_control
 use ringfort_types::access_list::{AccessList, set_access_list};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
-/// Shows who may use the bucket.
+/// Returns the bucket's ACL.
 pub(super) fn get_bucket_acl(bucket: &Bucket) -> Response {
     xml(write_access_control(&bucket.sharing.list))
 }
 
-/// Shows who may use an object.
+/// Returns an object's ACL.
 pub(super) async fn get_object_acl(
     request: &RequestContext,
     bucket: &Bucket,
@@ -33,7 +33,7 @@ pub(super) async fn get_object_acl(
     Ok(xml(write_access_control(&list)))
 }
 
-/// Changes who may use the bucket.
+/// Replaces the bucket's ACL.
 pub(super) async fn put_bucket_acl(
     request: &RequestContext,
     bucket: &Bucket,
@@ -49,7 +49,7 @@ pub(super) async fn put_bucket_acl(
     Ok(empty(StatusCode::OK))
 }
 
-/// Changes who may use an object, and nothing else about it.
+/// Replaces an object's ACL, and changes nothing else about it.
 pub(super) async fn put_object_acl(
     request: &RequestContext,
     bucket: &Bucket,
@@ -59,6 +59,7 @@ pub(super) async fn put_object_acl(
         request.find(bucket, false).await?;
         return Ok(empty(StatusCode::OK));
     };
+
     let named = request.routed.version.as_ref();
     let object = request.object(bucket)?;
     let invocation = object
@@ -66,6 +67,7 @@ pub(super) async fn put_object_acl(
         .with_version(named)
         .with_acl(&asked)
         .digest();
+
     let access = request.access();
     let context = request.context(bucket, &access, None).await?;
     let change = |head: &mut ObjectHead| {
@@ -76,6 +78,7 @@ pub(super) async fn put_object_acl(
         set_access_list(&mut head.extensions, &list, &bucket.owner);
         Ok(list != before)
     };
+
     let changed = object
         .relabel(named, &WriteCondition::None, invocation, change)
         .await?;
@@ -83,7 +86,7 @@ pub(super) async fn put_object_acl(
     Ok(empty(StatusCode::OK))
 }
 
-/// The list that a request asks for, and the owner if it names one.
+/// Reads the requested ACL from the headers or the document. Also returns the owner, if the document names one.
 fn asked(
     in_headers: Option<&RequestedAcl>,
     document: &Bytes,
@@ -112,7 +115,7 @@ fn check_owner_only_acl(
     }
 }
 
-/// The bucket's public access block may forbid public ACLs.
+/// Refuses a public ACL if the bucket's public access block forbids those.
 pub(super) fn refuse_public(bucket: &Bucket, asked: &RequestedAcl) -> Result<(), S3Error> {
     let is_blocked = bucket.access_block().block_acls;
     match is_blocked && asked.is_public() {
@@ -121,7 +124,7 @@ pub(super) fn refuse_public(bucket: &Bucket, asked: &RequestedAcl) -> Result<(),
     }
 }
 
-/// An ACL cannot change the owner.
+/// Refuses an ACL that names a different owner, because an ACL cannot change the owner.
 fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
     match named.is_none_or(|named| named == owner) {
         true => Ok(()),
@@ -130,8 +133,8 @@ fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
 }
 
 impl RequestContext {
-    /// The ACL that the request sets, and the owner if it names one; `None`: ACLs are disabled, and the request asks for what
-    /// already applies.
+    /// Validates and returns the ACL that the request sets, with the owner if it names one. Returns `None` if there is nothing to
+    /// do, because ACLs are disabled and the request asks for what already applies.
     async fn requested_acl(
         &self,
         bucket: &Bucket,
@@ -160,7 +163,7 @@ impl RequestContext {
         self.check_accounts(asked, &bucket.owner).await
     }
 
-    /// Refuses grants to accounts that do not exist. The requester's and the bucket's are known to exist.
+    /// Refuses grants to accounts that do not exist. The requester's account and the bucket owner's need no lookup.
     pub(super) async fn check_accounts(
         &self,
         asked: &RequestedAcl,
@@ -183,14 +186,15 @@ impl RequestContext {
         }
     }
 
-    /// Refuses the ACL that the headers give a new object if it names an unknown grantee.
+    /// Refuses the ACL in the request's headers if the bucket does not allow it, or if it names an unknown grantee.
     pub(super) async fn check_acl(&self, bucket: &Bucket) -> Result<(), OperationError> {
         let is_guest = |key: &AccessKey| key.owner != bucket.owner && !key.list_grants(bucket);
         match &self.parameters.acl {
             Some(asked) if bucket.sharing.has_lists() => {
                 Box::pin(self.check_requested_acl(bucket, asked)).await
             }
-            // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
+            // If another account asks for `private`, it wants to keep the bucket's owner out. That is impossible with ACLs
+            // disabled.
             Some(RequestedAcl::Canned(CannedAcl::Private))
                 if self.key.as_deref().is_some_and(is_guest) =>
             {
@@ -209,11 +213,11 @@ impl RequestContext {
             }
     }
 
-    /// Adds the new object's owner, and who else may use it.
+    /// Adds a new object's owner and ACL to its labels.
     pub(super) fn add_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.acl.as_ref();
         if !bucket.sharing.has_lists() {
-            // It may have been given an ACL before its bucket changed.
+            // Reset the ACL, because an earlier call may have set one before the bucket's ACLs were disabled.
             set_access_list(labels, &AccessList::private(&bucket.owner), &bucket.owner);
             return match asked {
                 Some(asked) if !asked.is_owners_alone(&bucket.owner) => {

@@ -1,4 +1,4 @@
-//! A request as the object layer sees it.
+//! Implements [`Actor`] for a request, so that the object layer can work on its behalf.
 
 use super::RequestContext;
 use futures_util::future::BoxFuture;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 
 impl RequestContext {
-    /// The request's key in this bucket.
+    /// Returns a handle for the request's object key in this bucket.
     pub(super) fn object<'a>(
         &'a self,
         bucket: &'a Bucket,
@@ -28,7 +28,8 @@ impl RequestContext {
             .object(self, bucket, self.object_key()?))
     }
 
-    /// Covers the whole request except what changes with each try. Matches tries that run concurrently.
+    /// Hashes the whole request, except for what changes with each try. A retry uses this digest to find a try that is still
+    /// running.
     pub(super) fn request_digest(
         &self,
         bucket: &Bucket,
@@ -56,7 +57,7 @@ impl RequestContext {
 impl Actor for RequestContext {
     fn operation(&self) -> Operation {
         match self.routed.operation {
-            // A form is carried out as a PUT.
+            // A form upload runs as a PutObject, but its events must say PostObject.
             Operation::PutObject if self.parts.method == Method::POST => Operation::PostObject,
             operation => operation,
         }
@@ -65,7 +66,7 @@ impl Actor for RequestContext {
     fn event_source(&self) -> EventSource {
         EventSource {
             cause: match self.routed.operation {
-                // That is a new version of this cluster's own, which has to be sent back.
+                // Reinstating creates a new local version, which must be replicated back. So it does not count as replication.
                 Operation::Replica(ReplicaOperation::Reinstate) => Cause::Operator,
                 Operation::Replica(_) => Cause::Replication,
                 _ => Cause::Client,

@@ -1,7 +1,7 @@
-//! Admits a request to its bucket, and sees to it that no request is refused because of a stale cache.
+//! Admits a request to its bucket, and ensures that no request is refused because the cached bucket is stale.
 //!
-//! Nodes notice a stale bucket by its generation, but a request that is refused early reaches no node. So every failure passes
-//! through [`RequestContext::retry_with`], and operations need not care.
+//! Storage nodes detect a stale bucket by its generation number, but a request that is refused early never reaches a node. So
+//! every failure passes through [`RequestContext::retry_with`], which checks the bucket. Individual operations need not do that.
 
 use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
@@ -14,14 +14,14 @@ use ringfort_s3::unsupported::check_expected_owner;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-/// The request's bucket, once the request is allowed and within the bucket's rate limit.
+/// Looks up the request's bucket, authorizes the request, and counts it against the bucket's rate limit.
 pub(super) async fn authorized_bucket(
     request: &RequestContext,
     pace: &mut Throttle,
 ) -> Result<Arc<Bucket>, OperationError> {
     let name = request.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
-    // A forced delete stays in its first bucket, so that one must be current.
+    // A forced delete never moves on to a recreated bucket of the same name, so it must not start with a stale one.
     let is_fresh = reads_bucket_itself(request.routed.operation) || request.is_forced_delete();
     let mut bucket = request
         .authorize_bucket(name, &request.access(), is_fresh)
@@ -35,19 +35,20 @@ pub(super) async fn authorized_bucket(
     Err(S3Error::kept_changing().into())
 }
 
-/// Whether another state of the bucket could avoid this failure.
+/// Whether this failure could be caused by a stale cached bucket.
 pub(super) fn may_be_stale(failure: &OperationError) -> bool {
     let OperationError::Refused(error) = failure else {
         return false;
     };
     match error.code {
-        // Only nodes give these answers, and they are too common to cost another read.
+        // These errors follow a read from the storage nodes, which would have noticed a stale bucket. They are also too common to
+        // justify another read.
         ErrorCode::NoSuchBucket
         | ErrorCode::NoSuchKey
         | ErrorCode::PreconditionFailed
         | ErrorCode::InvalidRange => false,
         ErrorCode::SlowDown => error.message == SWITCHING,
-        // After other errors the request may have had an effect, so it must not run again.
+        // Retry only client errors. After a server error the request may have had an effect, so it must not run again.
         code => (400..500).contains(&code.status()),
     }
 }
@@ -78,7 +79,7 @@ impl RequestContext {
     #[boxed]
     async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, OperationError> {
         if !self.is_authorized_by_object(bucket) {
-            // DeleteObjects charges for itself once it knows its entries.
+            // DeleteObjects counts itself against the rate limit later, once it has read its entries.
             return Ok(self.routed.operation != Operation::DeleteObjects);
         }
         match self.find(bucket, false).await {
@@ -107,7 +108,7 @@ impl RequestContext {
         Ok(entered?)
     }
 
-    /// Checks that the bucket is current, for an answer that no storage node has vouched for.
+    /// Checks that the cached bucket is current. Call this before responding without having contacted a storage node.
     ///
     /// # Errors
     /// `BucketChanged`, or a failure to read the bucket.
@@ -118,7 +119,7 @@ impl RequestContext {
         Ok(())
     }
 
-    /// The failure if it stands, or `BucketChanged` if it may be due to a stale bucket.
+    /// Returns `BucketChanged` if the bucket is stale and that may have caused `failure`. Otherwise returns `failure`.
     pub(super) async fn confirm_failure(
         &self,
         bucket: &Bucket,
@@ -130,7 +131,8 @@ impl RequestContext {
         self.confirm(bucket).await.err().unwrap_or(failure)
     }
 
-    /// The bucket to try again with after a failure. The request is authorized for it.
+    /// If a stale bucket may have caused `failure`, reloads the bucket and authorizes the request again. Returns the bucket to
+    /// retry with.
     ///
     /// # Errors
     /// The failure, if `bucket` is current.

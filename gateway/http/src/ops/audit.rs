@@ -14,12 +14,12 @@ use ringfort_types::id::ObjectKey;
 use ringfort_types::locks::{BucketLock, RetentionPeriod, lock};
 
 impl RequestContext {
-    /// Notes that the request has changed a bucket.
+    /// Writes an audit entry for a change to a bucket.
     pub(super) fn audit_change(&self, bucket: &Bucket, value: &str) {
         self.note(bucket.name.as_str(), value);
     }
 
-    /// Notes that the request has changed a version of an object.
+    /// Writes an audit entry for a change to a version of an object.
     pub(super) fn audit_version_change(
         &self,
         bucket: &Bucket,
@@ -32,7 +32,7 @@ impl RequestContext {
         self.note(&name, value);
     }
 
-    /// Notes a deletion that succeeded only because it bypassed governance.
+    /// Writes an audit entry if a deletion succeeded only because it bypassed governance retention.
     pub(super) fn audit_bypass(&self, object: ObjectHandle<'_>, deleted: &DeleteResult) {
         if self.parameters.bypasses_governance
             && let (Some(version), Some(head)) = (&deleted.version, &deleted.head)
@@ -47,7 +47,7 @@ impl RequestContext {
         }
     }
 
-    /// Notes the outcome of one entry of DeleteObjects.
+    /// Logs the outcome of one entry of DeleteObjects.
     pub(super) fn audit_delete_entry(
         &self,
         bucket: &Bucket,
@@ -57,7 +57,7 @@ impl RequestContext {
         self.audit_entry(bucket, &entry.key, entry.version_id.as_deref(), error);
     }
 
-    /// Notes the outcome for one of a request's many objects.
+    /// Logs the outcome for one object of a batch request.
     pub(super) fn audit_entry(
         &self,
         bucket: &Bucket,
@@ -89,7 +89,7 @@ impl RequestContext {
     }
 }
 
-/// A retention in one line, and whether its change may have ended governance early.
+/// Describes a retention for the audit log, and says if the request bypassed governance.
 pub(super) fn retention_text(retention: Option<&Retention>, is_bypass: bool) -> String {
     let mut words = match retention {
         None => "none".to_owned(),
@@ -101,7 +101,7 @@ pub(super) fn retention_text(retention: Option<&Retention>, is_bypass: bool) -> 
     words
 }
 
-/// A bucket's object lock in one line.
+/// Describes a bucket's default retention for the audit log.
 pub(super) fn lock_text(lock: &BucketLock) -> String {
     let Some(default) = &lock.default else {
         return "no default retention".to_owned();

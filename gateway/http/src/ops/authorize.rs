@@ -44,7 +44,7 @@ pub(super) struct RequestedAccess<'a> {
 }
 
 impl<'a> RequestedAccess<'a> {
-    /// An operation with these parameters.
+    /// Describes the access that an operation with these parameters needs.
     pub(super) fn new(
         operation: Operation,
         key: Option<&'a ObjectKey>,
@@ -87,7 +87,7 @@ impl RequestContext {
         Ok(self.key.as_deref().ok_or(ErrorCode::AccessDenied)?)
     }
 
-    /// What the request itself asks for.
+    /// Describes the access that the request's own operation needs.
     pub(super) fn access(&self) -> RequestedAccess<'_> {
         let routed = &self.routed;
         RequestedAccess::new(
@@ -98,7 +98,8 @@ impl RequestContext {
         )
     }
 
-    /// An operation that the request implies, such as showing a legal hold. The request's parameters do not apply to it.
+    /// Describes the access for an operation that the request implies, such as showing a legal hold in a GET. The request's
+    /// parameters do not apply to it.
     pub(super) fn access_for<'a>(
         &self,
         operation: Operation,
@@ -108,7 +109,7 @@ impl RequestContext {
         RequestedAccess::new(operation, key, version, &NO_PARAMETERS)
     }
 
-    /// A deletion that the request asks for, such as an entry of DeleteObjects. It bypasses governance if the request does.
+    /// Describes the access for one deletion, such as an entry of DeleteObjects. It bypasses governance if the request does.
     pub(super) fn deletion<'a>(
         &'a self,
         key: &'a ObjectKey,
@@ -126,7 +127,7 @@ impl RequestContext {
         }
     }
 
-    /// A listing that would show the key.
+    /// Describes the access for a listing that would show `key`.
     pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> RequestedAccess<'a> {
         RequestedAccess {
             listed: key.map(ObjectKey::as_str),
@@ -134,13 +135,13 @@ impl RequestContext {
         }
     }
 
-    /// Whether the requester may list the bucket as far as this key.
+    /// Whether the requester may list the bucket with this key as the prefix.
     pub(super) async fn may_list(&self, bucket: &Bucket, key: &ObjectKey) -> bool {
         let list = self.listing(Some(key));
         self.authorize(bucket, &list).await.is_ok()
     }
 
-    /// The error for a missing object: only a requester who may list the bucket learns that it is missing.
+    /// Turns `NoSuchKey` into `AccessDenied` unless the requester may list the bucket. Other failures pass unchanged.
     pub(super) async fn hide_if_missing(
         &self,
         bucket: &Bucket,
@@ -153,7 +154,7 @@ impl RequestContext {
         }
     }
 
-    /// The error for an object that the requester may not read: one who may list the bucket learns if it is missing.
+    /// Turns a denied GET or HEAD into `NoSuchKey` if the object is missing and the requester may list the bucket.
     async fn report_if_missing(&self, bucket: &Bucket, refused: OperationError) -> OperationError {
         let reads = matches!(
             self.routed.operation,
@@ -171,8 +172,10 @@ impl RequestContext {
         }
     }
 
-    /// The named bucket, if it exists and the request is allowed. `is_fresh`: read it from its register now, for answers that no
-    /// storage node vouches for.
+    /// Looks up the named bucket, and authorizes `access` to it.
+    ///
+    /// Set `is_fresh` to bypass the cache. That is needed if the operation contacts no storage node, because only nodes notice a
+    /// stale bucket.
     pub(super) async fn authorize_bucket(
         &self,
         name: &BucketName,
@@ -199,7 +202,7 @@ impl RequestContext {
         }
     }
 
-    /// The bucket with this name, which is no alias.
+    /// Looks up a bucket by its real name, as opposed to the alias of a snapshot.
     pub(super) async fn find_bucket(
         &self,
         name: &BucketName,
@@ -253,7 +256,8 @@ impl RequestContext {
         let decide = |permission| self.decide(bucket, access, permission, &access_list, context);
         let is_allowed = |permission: &Permission| match bucket.as_of {
             None => decide(*permission).is_allowed(),
-            // A snapshot shows older versions, under requests that look like those for current ones.
+            // A request to a snapshot looks like one for the current version, but reads an older one. So it needs the permission
+            // for versions, and the plain permission must not be explicitly denied.
             Some(_) => {
                 decide(in_snapshot(*permission)).is_allowed()
                     && !decide(*permission).is_explicit_denial()
@@ -281,7 +285,8 @@ impl RequestContext {
             let asked = asked.with(requester, context);
             let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
             policy = rules.map_or(policy, |rules| rules.judge(&asked));
-            // A user whom only the bucket policy lets upload may hand the upload to the owner, too.
+
+            // If the bucket policy lets a user upload, the user may also give the bucket's owner full control of the new object.
             if permission == Permission::PutObjectAcl
                 && matches!(policy, Verdict::Silent)
                 && self.grants_owner_full_control(bucket)
@@ -294,6 +299,7 @@ impl RequestContext {
             }
             own = requester.map_or(own, |key| identity::ask(key, &asked));
         }
+
         decide(&AccessRequest {
             requester,
             permission,
@@ -310,7 +316,7 @@ impl RequestContext {
         key.is_some_and(|key| key.role == Role::ByPolicy || identity::principal_of(key).is_some())
     }
 
-    /// What the requester's policies say about an action outside any bucket: on all buckets of its account, or on a new bucket.
+    /// Evaluates the requester's own policies for an action that has no existing bucket, such as listing or creating buckets.
     pub(super) fn decide_in_account(
         &self,
         key: &AccessKey,
@@ -353,7 +359,8 @@ impl RequestContext {
         Err(S3Error::access_denied(why))
     }
 
-    /// The request's context for policies, if there are any. `found`: the accessed object, if it has already been read.
+    /// Collects the values of the condition keys that policies can test. The result is empty if no policy applies. Pass the
+    /// object as `found` if it has already been read.
     pub(super) async fn context(
         &self,
         bucket: &Bucket,
@@ -363,6 +370,7 @@ impl RequestContext {
         if bucket.policy.is_none() && !self.has_policies() {
             return Ok(Context::default());
         }
+
         let mut context = self.context_in(&bucket.owner, access.parameters);
         add_condition(&mut context, access.condition);
         let makes_object = matches!(
@@ -384,6 +392,7 @@ impl RequestContext {
         if let Some(name) = access.listed {
             context.add("s3:prefix", name);
         }
+
         if !self.policy_uses_tags(bucket) {
             return Ok(context);
         }
@@ -417,7 +426,7 @@ impl RequestContext {
         by_own || policy.is_some_and(|policy| policy.rules.asks_for(prefix))
     }
 
-    /// The context of a request with these parameters to a resource of this account.
+    /// Collects the condition keys for a request with these parameters, to a resource that belongs to `account`.
     pub(super) fn context_in(&self, account: &str, parameters: &Parameters) -> Context {
         let mut context = self.facts().context_in(account);
         add_parameters(&mut context, parameters, self.now_ms());
@@ -446,7 +455,8 @@ impl RequestContext {
         }
     }
 
-    /// `NoSuchBucket`. If the Host starts with the name of an existing bucket, the client probably means that one.
+    /// Builds the `NoSuchBucket` error. If the Host starts with the name of an existing bucket, the client probably meant that
+    /// bucket, and the error says so.
     async fn no_such_bucket(&self, name: &BucketName) -> S3Error {
         let refused = S3Error::new(ErrorCode::NoSuchBucket).with_extra("BucketName", name.as_str());
         let Some(host) = self.unknown_host() else {
@@ -465,8 +475,8 @@ impl RequestContext {
         }
     }
 
-    /// Reloads the request's bucket after a node reported a change, and authorizes the request again. Anything stored so far
-    /// belongs to the bucket's id, not to another bucket with the same name.
+    /// Reloads the request's bucket after a node reported a change, and authorizes the request again. It must be the same bucket
+    /// and not a recreated one, because anything stored so far belongs to the bucket's id.
     ///
     /// # Errors
     /// `BucketChanged` if the name now belongs to another bucket. That one may predate the request, so the request must start
@@ -485,7 +495,7 @@ impl RequestContext {
         }
     }
 
-    /// The bucket that has this name now.
+    /// Loads the bucket that has this name now, bypassing the cache, and authorizes the request for it.
     pub(super) async fn reload_bucket(
         &self,
         name: &BucketName,
@@ -499,7 +509,7 @@ impl RequestContext {
         access: &RequestedAccess<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
         let bucket = Box::pin(self.authorize_bucket(name, access, true)).await?;
-        // It may belong to another account by now.
+        // The name may belong to another account's bucket by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)
     }

@@ -27,9 +27,9 @@ use std::time::Duration;
 
 /// How many objects are in flight at once.
 const AT_ONCE: usize = 32;
-/// How long a request waits for the memory that other archives hold.
+/// How long a request waits for its turn. Only a few archives may be in memory at once.
 const TURN_WITHIN: Duration = Duration::from_secs(20);
-/// The body pipeline gets pieces of the size that a connection delivers.
+/// The size of the pieces in which a file is passed on, similar to what a connection delivers.
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// Stores the archive's files, and not the archive.
@@ -47,6 +47,7 @@ pub(super) async fn batch_upload(
     if reader.length() > ARCHIVE_BYTES_MAX as u64 {
         return Err(too_large().into());
     }
+
     let turn = tokio::time::timeout(TURN_WITHIN, request.gateway.archives.acquire());
     let Ok(Ok(_turn)) = turn.await else {
         return Err(S3Error::slow_down("too many batch uploads are in progress").into());
@@ -55,7 +56,8 @@ pub(super) async fn batch_upload(
     let headers = request.headers().clone();
     let entries = spawn_blocking(move || read_archive(archive, &headers)).await;
     let entries = entries.map_err(|_| ErrorCode::InternalError)??;
-    // No refusal may come from a stale policy.
+
+    // Reload the bucket, so that no entry is refused because of a stale policy.
     let bucket = request
         .reload_bucket(request.addressed_name(&bucket))
         .await?;
@@ -64,6 +66,7 @@ pub(super) async fn batch_upload(
         allowed.map_err(|failure| entry_error(entry, &failure))?;
         tokio::task::consume_budget().await;
     }
+
     store_all(request, &bucket, entries).await?;
     let mut response = empty(StatusCode::OK);
     put_header(
@@ -76,8 +79,10 @@ pub(super) async fn batch_upload(
     Ok(response)
 }
 
-/// The PutObject that an entry stands for. It is not kept from check to write: each copies the request's head, and those of all
-/// entries could take more memory than the archive.
+/// Builds the PutObject request for one file of the archive.
+///
+/// It is built once for the check and again for the write. Each holds a copy of the headers, so keeping them all could take more
+/// memory than the archive.
 fn implied_put(request: &RequestContext, entry: &BatchEntry) -> Result<RequestContext, S3Error> {
     let headers = entry.headers(request.headers());
     check_section_size(&headers)?;
@@ -96,7 +101,7 @@ async fn check(
     put_options(&put, bucket).map(drop)
 }
 
-/// After a failure, no further write begins, and none is cancelled.
+/// Stores the entries concurrently. After a failure, no further write begins, but running writes finish.
 async fn store_all(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -123,7 +128,7 @@ async fn store_all(
     first_error.get().cloned().map_or(Ok(()), Err)
 }
 
-/// `bucket` is the one that [`check`] has seen.
+/// Stores one entry. `bucket` must be the value against which [`check`] has authorized it.
 #[boxed]
 async fn store(
     request: &RequestContext,
@@ -143,8 +148,9 @@ async fn store(
         else {
             return Ok(());
         };
+
         match put.confirm_failure(&bucket, failure).await {
-            // The other entries are in this bucket, so no other of its name will do.
+            // The other entries are stored in this bucket, so do not continue in a recreated bucket of the same name.
             OperationError::BucketChanged => {
                 bucket = put.reauthorize_bucket(&bucket, &put.access()).await?
             }
@@ -164,7 +170,7 @@ struct EntryBody(Bytes);
 
 impl BodySource for EntryBody {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
-        // A copy, so that a slow replica does not keep the whole archive in memory.
+        // Copy the piece, because a slice held by a slow replica would keep the whole archive in memory.
         let piece = self.0.split_to(self.0.len().min(PIECE_BYTES));
         Ok((!piece.is_empty()).then(|| Bytes::copy_from_slice(&piece)))
     }

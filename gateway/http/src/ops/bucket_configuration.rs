@@ -64,7 +64,7 @@ pub(super) async fn delete(
     Ok(response)
 }
 
-/// The bucket has already been checked; an object must exist.
+/// Checks that the object exists, if the setting is one of an object. The bucket is already known to exist.
 async fn require(
     request: &RequestContext,
     bucket: &Bucket,

@@ -33,7 +33,7 @@ pub(super) async fn put(
 ) -> Result<Response, OperationError> {
     let smallest = smallest_of(request.headers())?;
     let mut made = BTreeSet::new();
-    // The same length as S3's ids.
+    // Generates an id for a rule that has none, of the same length as on S3.
     let new_id = || {
         let mut id = [0; 24];
         request.coordinator().environment().fill(&mut id);
@@ -41,17 +41,20 @@ pub(super) async fn put(
         made.insert(id.clone());
         id
     };
+
     let tidied = documents::tidy_lifecycle(request.dialect, document)?;
     let document = tidied.as_ref().map_or(&document[..], String::as_bytes);
     let mut lifecycle = read_lifecycle(document, smallest, new_id)?;
     if let Some(before) = &bucket.lifecycle {
         lifecycle.keep_ids(before, &made);
     }
+
     if lifecycle.has_transitions() {
         request.require_form(ExtensionTag::LIFECYCLE_TRANSITIONS, "lifecycle")?;
         check_offers(request, bucket, &lifecycle).await?;
     }
     request.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
+
     let catalog = request.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;
     let mut response = empty(StatusCode::OK);

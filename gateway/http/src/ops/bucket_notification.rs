@@ -19,12 +19,12 @@ use std::collections::BTreeMap;
 
 const SKIP_VALIDATION: &str = "x-amz-skip-destination-validation";
 
-/// Shows the rules; without any, an empty document.
+/// Returns the notification rules, or an empty document if there are none.
 pub(super) fn get(bucket: &Bucket) -> Response {
     xml(write_notifications(&bucket.notifications))
 }
 
-/// Replaces the rules. Every change that is acknowledged after this has returned has its event.
+/// Replaces the notification rules. They apply to every change that is acknowledged after this returns.
 pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
@@ -46,7 +46,7 @@ pub(super) async fn put(
     Ok(empty(StatusCode::OK))
 }
 
-/// Checks the targets of new and changed rules. A target that is down does not keep the owner from changing other rules.
+/// Checks the targets of new and changed rules only, so that a target that is down does not block changes to other rules.
 async fn check_targets(
     request: &RequestContext,
     bucket: &Bucket,
@@ -58,6 +58,7 @@ async fn check_targets(
             new_rules.entry(rule.target()).or_default().push(rule);
         }
     }
+
     let notifier = request.gateway.notifier();
     let mut to_test = Vec::new();
     for (name, rules) in new_rules {
@@ -71,6 +72,7 @@ async fn check_targets(
             to_test.push((arn, client));
         }
     }
+
     if skips_validation(request)? {
         return Ok(());
     }
@@ -89,7 +91,7 @@ async fn check_targets(
     Ok(())
 }
 
-/// A rule must not be accepted and then select nothing.
+/// Refuses a rule that needs MinIO's event format if its target uses AWS's. Such a rule would silently match nothing.
 fn check_dialect(rule: &NotificationRule, dialect: Dialect) -> Result<(), S3Error> {
     let Some(part) = rule.needs_minio_for().filter(|_| dialect == Dialect::Aws) else {
         return Ok(());
@@ -112,7 +114,8 @@ fn skips_validation(request: &RequestContext) -> Result<bool, S3Error> {
     })
 }
 
-/// A bucket's owner learns nothing about targets of other accounts, or about the operator's network.
+/// Builds the error for an unusable target. It is deliberately vague, so that it reveals nothing about other accounts' targets or
+/// the operator's network.
 fn refusal(arn: &str, error: DefinitionError) -> OperationError {
     let reason = match error {
         DefinitionError::Catalog(error) => return error.into(),

@@ -46,7 +46,7 @@ pub(super) async fn delete(
 ) -> Result<Response, OperationError> {
     let may_be_stored = request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
     if may_be_stored.is_err() {
-        // Terraform treats this code as confirming the removal.
+        // The cluster's feature level is too low to store the removal. Terraform takes this error code as success.
         return Err(missing(bucket).into());
     }
     let catalog = request.gateway.catalog();
@@ -60,7 +60,7 @@ fn missing(bucket: &Bucket) -> S3Error {
 }
 
 impl RequestContext {
-    /// The sharing settings of the bucket that the request creates.
+    /// Returns the object ownership and the ACL for the bucket that the request creates.
     pub(super) async fn new_sharing(&self) -> Result<Sharing, OperationError> {
         let owner = &self.signer()?.owner;
         let chosen = self.parameters.ownership;
@@ -83,8 +83,8 @@ impl RequestContext {
         Ok(sharing)
     }
 
-    /// Handles CreateBucket for an existing bucket: as on S3, it gets the ACL that the request asks for. `false`: the bucket
-    /// differs from what the client expects.
+    /// Handles CreateBucket for an existing bucket, which gets the requested ACL as on S3. Returns `false` if the bucket's
+    /// ownership setting conflicts with the request.
     pub(super) async fn share_again(
         &self,
         there: &Bucket,
@@ -108,7 +108,7 @@ impl RequestContext {
         Ok(true)
     }
 
-    /// Notes the object ownership and the ACL that CreateBucket has given a bucket, if ACLs apply to it.
+    /// Writes an audit entry with the object ownership and the ACL that CreateBucket has set, if the bucket has ACLs enabled.
     pub(super) fn note_sharing(&self, bucket: &Bucket) {
         if bucket.sharing.has_lists() {
             let ownership = bucket

@@ -35,6 +35,7 @@ pub(super) async fn put(
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
     let policy = Policy::parse(text, bucket.name.as_str())
         .map_err(|error| malformed(format!("The policy is not valid. {error}")))?;
+
     let previous = bucket.policy.as_ref().map(|policy| &policy.rules);
     if let Some(why) = policy.new_dead_denial(previous) {
         return Err(malformed(format!("The policy is not valid. {why}")).into());
@@ -46,6 +47,7 @@ pub(super) async fn put(
         )
         .into());
     }
+
     request.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
     let catalog = request.gateway.catalog();
     let rules = match catalog.admit_policy(policy, previous).await {
@@ -53,6 +55,7 @@ pub(super) async fn put(
         Err(IdentityError::Catalog(error)) => return Err(error.into()),
         Err(error) => return Err(malformed(format!("The policy is not valid. {error}")).into()),
     };
+
     let policy = BucketPolicy {
         text: text.to_owned(),
         rules,

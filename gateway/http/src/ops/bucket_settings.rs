@@ -31,7 +31,7 @@ pub(super) fn get(
     Ok(xml(settings.document(setting).ok_or_else(missing)?))
 }
 
-/// Replaces a setting. Once this returns, every gateway follows it.
+/// Replaces a setting. Once this returns, the new value applies on every gateway.
 pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
@@ -50,7 +50,7 @@ pub(super) async fn put(
     Ok(empty(StatusCode::OK))
 }
 
-/// Changes the default encryption, the block on SSE-C, or both. What the document does not mention stays.
+/// Changes the default encryption, the block on SSE-C, or both. Whichever the document omits stays unchanged.
 pub(super) async fn put_encryption(
     request: &RequestContext,
     bucket: &Bucket,

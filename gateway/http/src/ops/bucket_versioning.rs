@@ -16,7 +16,7 @@ use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
 use ringfort_types::form::ExtensionTag;
 
-/// Says whether objects have versions.
+/// Returns the bucket's versioning status. Extra headers describe the bucket to another Ringfort that replicates into it.
 pub(super) fn get(request: &RequestContext, bucket: &Bucket) -> Response {
     let off = bucket.settings.switched_off;
     let mut response = xml(versioning(bucket.versioning.status(), off.mfa_delete));

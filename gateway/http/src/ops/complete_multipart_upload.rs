@@ -34,6 +34,7 @@ pub(super) async fn complete_multipart_upload(
         expected: expected_object(request.headers())?,
     };
     let result = object.complete_upload(id, &options).await?;
+
     let receipt = &result.receipt;
     let checksums = stored_checksums::to_document(&receipt.checksums, receipt.part_count);
     let is_named = !options.expected.checksums.is_empty()

@@ -19,7 +19,7 @@ use ringfort_s3::xml::write_object::copy_object as write_copy;
 use ringfort_types::labels::{set_tags, tags as tags_of};
 use ringfort_types::manifest::ObjectHead;
 
-/// Reads the source, stores a copy, then makes that the object.
+/// Copies the source object to the request's key.
 pub(super) async fn copy_object(
     request: &RequestContext,
     bucket: &Bucket,
@@ -30,13 +30,14 @@ pub(super) async fn copy_object(
         .as_ref()
         .ok_or(ErrorCode::InvalidArgument)?;
     let object = request.object(bucket)?;
-    // A copy of an older version onto its key makes it the newest again.
+    // Copying an older version onto its own key is allowed, because it makes that version the newest again.
     let restores = named.version.is_some() && bucket.versioning != Versioning::Unversioned;
     let encrypts = request.parameters.encryption != EncryptionRequest::default()
         || object.default_encryption().is_some();
     if !restores && !encrypts {
         named.refuse_onto_itself(&bucket.name, request.object_key()?, request.headers())?;
     }
+
     let algorithm = asked_algorithm(request.headers())?;
     // The source's storage class and lock are not copied.
     let mut labels = request.labels(bucket)?;
@@ -44,6 +45,7 @@ pub(super) async fn copy_object(
         None | Some(MetadataDirective::Copy) => None,
         Some(MetadataDirective::Replace) => Some(ObjectHeaders::from_request(request.headers())?),
     };
+
     let source = open_source(request, bucket, named).await?;
     let head = &source.version.head;
     if request.parameters.copies_tags {
@@ -55,10 +57,11 @@ pub(super) async fn copy_object(
             let tag =
                 RequestedAccess::new(Operation::PutObjectTagging, key, None, &request.parameters);
             request.authorize(bucket, &tag).await?;
-            // A policy may ask for them.
+            // Authorize the copy again, because a policy may have conditions on the tags, which are only known now.
             request.authorize(bucket, &request.access()).await?;
         }
     }
+
     let options = PutOptions {
         headers: replacement.unwrap_or_else(|| headers_of(head).copied(request.headers())),
         labels,
@@ -67,6 +70,7 @@ pub(super) async fn copy_object(
         ..PutOptions::default()
     };
     let result = object.copy(options, &source, algorithm).await?;
+
     let receipt = &result.receipt;
     let shown = stored_checksums::to_document(&receipt.checksums, receipt.part_count);
     let mut response = xml(write_copy(&receipt.etag, receipt.modified_ms, &shown));

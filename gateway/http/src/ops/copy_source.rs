@@ -18,7 +18,7 @@ use ringfort_s3::unsupported::check_expected_owner;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::labels::tags;
 
-/// The source that the headers name, for a copy into `destination`. It exists, access is allowed, and its conditions hold.
+/// Finds the source of a copy into `destination`, authorizes reading it, and checks the request's conditions on it.
 pub(super) async fn open_source(
     request: &RequestContext,
     destination: &Bucket,
@@ -45,7 +45,7 @@ async fn open_once(
     is_fresh: bool,
 ) -> Result<SourceObject, OperationError> {
     let version = named.version.as_ref();
-    // The other parameters describe the new object, and say nothing about this one.
+    // Authorize the read without the request's other parameters, which describe the new object and not the source.
     let parameters = Parameters {
         copy_source: Some(named.clone()),
         ..Parameters::default()
@@ -55,6 +55,7 @@ async fn open_once(
         .authorize_bucket(&named.bucket, &read, is_fresh)
         .await?;
     check_expected_owner(request.headers(), &destination.owner, Some(&bucket.owner))?;
+
     let object = request
         .gateway
         .objects()
@@ -66,7 +67,8 @@ async fn open_once(
             return Err(request.hide_if_missing(&bucket, &named.key, failure).await);
         }
     };
-    // It may be another object by now.
+
+    // Authorize against the object that was found, because the key may have been overwritten since the first check.
     let context = request.context(&bucket, &read, Some(&found.head)).await?;
     let list = bucket.list_of(&found.head.extensions);
     request.permit(&bucket, &read, &list, &context)?;
@@ -78,9 +80,10 @@ async fn open_once(
             &parameters,
         );
         let context = request.context(&bucket, &read, Some(&found.head)).await?;
-        // An object's ACL does not cover its tags.
+        // Use the bucket's ACL, because an object's ACL does not cover its tags.
         request.permit(&bucket, &read, &bucket.sharing.list, &context)?;
     }
+
     let customer = request.parameters.encryption.source.as_ref();
     object.unlock(&mut found, customer, KeyUse::Body).await?;
     let head = &found.head;

@@ -85,17 +85,19 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
         let refusal = S3Error::new(ErrorCode::InvalidBucketName);
         return Err(refusal.with_extra("BucketName", name.as_str()).into());
     }
+
     let key = request.signer()?;
     if !may_create(request, key, name.as_str()) {
         return Err(ErrorCode::AccessDenied.into());
     }
+
     check_namespace(request.headers(), name.as_str())?;
     let region = &request.gateway.config().region;
     let asked = &request.parameters;
     request
         .check_parameters()
         .map_err(|error| match request.unknown_host() {
-            // The document may be an object's body.
+            // If the Host was meant to name a bucket, this is really a PutObject, and the invalid document is the object's body.
             Some(host) => host.explain(error),
             None => error,
         })?;
@@ -110,6 +112,7 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     if lock.is_some() {
         require_locks(catalog)?;
     }
+
     let refused = |code: ErrorCode| S3Error::new(code).with_extra("BucketName", name.as_str());
     let owner = &key.owner;
     match catalog
@@ -130,6 +133,7 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
         }
         CreateOutcome::Exists => return Err(refused(ErrorCode::BucketAlreadyExists).into()),
     }
+
     let mut response = empty(StatusCode::OK);
     put_header(
         response.headers_mut(),

@@ -12,7 +12,7 @@ use ringfort_s3::checksum_headers::multipart_checksum;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::xml::write_multipart::create_multipart_upload as write_created;
 
-/// Opens an upload: a row of its key.
+/// Opens a multipart upload, and returns its id.
 pub(super) async fn create_multipart_upload(
     request: &RequestContext,
     bucket: &Bucket,
@@ -29,6 +29,7 @@ pub(super) async fn create_multipart_upload(
     };
     let object = request.object(bucket)?;
     let upload = object.create_upload(options).await?;
+
     let mut response = xml(write_created(
         bucket.name.as_str(),
         object.key.as_str(),

@@ -23,7 +23,7 @@ pub(super) async fn delete_bucket(
 fn not_empty(bucket: &Bucket) -> S3Error {
     let refused = match bucket.versioning {
         Versioning::Unversioned => S3Error::new(ErrorCode::BucketNotEmpty),
-        // An object listing may well be empty.
+        // Mention versions, because the bucket may look empty in an ordinary listing.
         Versioning::Enabled | Versioning::Suspended => S3Error::with_message(
             ErrorCode::BucketNotEmpty,
             "The bucket you tried to delete is not empty. You must delete all versions in the bucket.",

@@ -28,8 +28,8 @@ use tokio::sync::OnceCell;
 /// How many keys are in flight at once. Their requests to a node are sent and committed together.
 const AT_ONCE: usize = 100;
 
-/// Acts for one entry. It has no invocation, because two entries of one request could not be told apart, and it starts over if
-/// the bucket changes.
+/// The actor for one entry of DeleteObjects. It does not recognise retries, because all entries would share one invocation id. If
+/// the bucket changes, the entry starts over.
 struct BatchEntry<'a>(&'a RequestContext);
 
 impl Actor for BatchEntry<'_> {
@@ -48,7 +48,7 @@ pub(super) async fn delete_objects(
     bucket: &Arc<Bucket>,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    // A flipped bit in the list would delete the wrong object.
+    // Require a signed payload or a checksum, because a flipped bit in the list would delete the wrong object.
     let is_signed = matches!(request.verified.payload(), PayloadMode::Hash(_));
     if !is_signed && !RequestChecksums::parse(request.headers())?.is_some() {
         return Err(S3Error::invalid_request(
@@ -56,6 +56,7 @@ pub(super) async fn delete_objects(
         )
         .into());
     }
+
     let mut parsed = read_delete(document)?;
     for entry in &mut parsed.objects {
         if let Some(stored) = request
@@ -67,6 +68,7 @@ pub(super) async fn delete_objects(
             entry.key = stored.to_owned();
         }
     }
+
     if !bucket.rate_limit.is_none() && allows_any(request, bucket, &parsed.objects).await? {
         request.charge(bucket, &mut Throttle::default()).await?;
     }
@@ -90,6 +92,7 @@ pub(super) async fn delete_entries(
         entries.push(entry);
     }
     let (indexes, groups): (Vec<_>, Vec<_>) = by_key.into_values().unzip();
+
     let fresh = OnceCell::new();
     let groups: Vec<Vec<EntryResult>> = stream::iter(groups)
         .map(|entries| delete_key_entries(request, bucket, &fresh, entries).boxed())
@@ -100,6 +103,7 @@ pub(super) async fn delete_entries(
     for (indexes, outcomes) in indexes.into_iter().zip(groups) {
         in_order.extend(indexes.into_iter().zip(outcomes));
     }
+
     let may_have_deleted = in_order
         .values()
         .any(|it| matches!(it, EntryResult::MayHaveDeleted(_)));
@@ -117,10 +121,10 @@ pub(super) async fn delete_entries(
 }
 
 enum EntryResult {
-    /// It succeeded, or its outcome is unknown.
+    /// The deletion succeeded, or its outcome is unknown.
     MayHaveDeleted(DeleteOutcome),
     Failed(DeleteOutcome),
-    /// The other entries decide whether this fails the whole request.
+    /// The bucket was deleted or replaced. That fails the whole request, unless another entry may have deleted something.
     BucketGone(DeleteEntry, OperationError),
 }
 
@@ -153,7 +157,7 @@ async fn allows_any(
     Ok(false)
 }
 
-/// The current bucket, looked up once for all entries that the cached one refuses.
+/// The reloaded bucket. It is looked up once, and shared by all entries that were denied with the cached bucket.
 type FreshBucket = OnceCell<Arc<Bucket>>;
 
 /// Carries out the entries of one key in their order.
@@ -170,10 +174,11 @@ async fn delete_key_entries(
         if done.is_empty() {
             done.push(delete_entry(request, bucket, fresh, first).await);
         }
-        // The time of several entries says nothing about the nodes' load.
+        // Report the duration only for a single successful deletion. That of a batch says nothing about the nodes' load.
         turn.end(matches!(done[..], [Ok(_)]));
         results.extend(done);
     }
+
     let results = entries.into_iter().zip(results);
     results
         .map(|(entry, result)| match result {
@@ -186,8 +191,8 @@ async fn delete_key_entries(
         .collect()
 }
 
-/// Removes the versions that the first entries name with as few proposals as possible, because each one writes the key's current
-/// body again. Returns their results, up to the first entry that must be handled alone.
+/// Removes several versions of one key with as few proposals as possible, because each proposal writes the key's inline body
+/// again. Stops at the first entry that must be handled alone, and returns the results so far.
 async fn delete_version_batch(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -202,6 +207,7 @@ async fn delete_version_batch(
     let Ok(key) = first.object_key() else {
         return results;
     };
+
     let actor = BatchEntry(request);
     let object = request.gateway.objects().object(&actor, bucket, &key);
     for entry in entries.iter().take(REMOVALS_MAX) {
@@ -214,6 +220,7 @@ async fn delete_version_batch(
         }
         removals.push(VersionRemoval { version, condition });
     }
+
     while let rest @ [_, ..] = &removals[results.len()..] {
         match object
             .delete_versions(rest, request.parameters.bypasses_governance)
@@ -229,7 +236,7 @@ async fn delete_version_batch(
                         .map(|it| it.map_err(OperationError::from)),
                 );
             }
-            // Nothing was written, and the reason may not apply to all entries.
+            // Nothing was written, and the error may not apply to all entries. The caller tries them one by one.
             Err(OperationError::BucketChanged | OperationError::Refused(_)) => break,
             Err(failure) => results.extend(rest.iter().map(|_| Err(failure.clone()))),
         }
@@ -277,6 +284,7 @@ async fn delete_entry(
             Arc::clone(again)
         }
     };
+
     for _ in 0..ATTEMPTS_MAX {
         let actor = BatchEntry(request);
         let object = request.gateway.objects().object(&actor, &bucket, &key);
@@ -292,8 +300,9 @@ async fn delete_entry(
                 return Ok(deleted);
             }
         };
+
         match request.confirm_failure(&bucket, failure).await {
-            // Other entries are done and must not be repeated.
+            // Retry only this entry, because other entries are done and must not be repeated.
             OperationError::BucketChanged => {
                 bucket = request.reauthorize_bucket(&bucket, &access).await?
             }
@@ -310,7 +319,7 @@ async fn delete_entry(
 }
 
 fn condition_of(entry: &DeleteEntry) -> Result<WriteCondition, ErrorCode> {
-    // S3 has these two on directory buckets only; ignoring them would delete what the client wants kept.
+    // S3 supports conditions on date and size only in directory buckets. Ignoring them would delete what the client wants kept.
     if entry.last_modified_ms.is_some() || entry.size_bytes.is_some() {
         return Err(ErrorCode::NotImplemented);
     }

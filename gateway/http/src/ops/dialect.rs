@@ -1,4 +1,4 @@
-//! Answers a request in its dialect. The handlers write S3's.
+//! Translates responses for clients that expect MinIO's dialect of S3. The handlers always produce AWS's.
 
 use crate::exchange::{Response, ResponseBody};
 use ringfort_minio::answers::{adapt_answer, adapt_error};
@@ -6,7 +6,7 @@ use ringfort_s3::dialect::Dialect;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
 
-/// Translates the outcome of an operation.
+/// Translates an operation's response or error into the client's dialect.
 ///
 /// # Errors
 /// The error for the client.

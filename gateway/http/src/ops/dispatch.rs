@@ -20,7 +20,7 @@ use ringfort_s3::operation::Operation;
 use ringfort_s3::settings::Setting;
 use std::sync::Arc;
 
-/// The operations on a bucket or an object that stream no body.
+/// Calls the handler of a bucket or object operation whose request body, if any, has been read into `document`.
 pub(super) fn dispatch<'a>(
     request: &'a RequestContext,
     bucket: &'a Arc<Bucket>,
@@ -155,7 +155,7 @@ pub(super) fn dispatch<'a>(
         }
         Operation::ListParts => list_parts::list_parts(request, bucket).boxed(),
         Operation::GetPart => get_part::get_part(request, bucket).boxed(),
-        // Handled before a bucket is looked up, or with their bodies or endless answers.
+        // These never get here. They need no existing bucket, or they stream their request body or an endless response.
         Operation::ListBuckets
         | Operation::ListenBucketNotification
         | Operation::CreateBucket

@@ -9,7 +9,7 @@ use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_s3::error::S3Error;
 
 impl RequestContext {
-    /// Checks that the request may decrypt a version, and opens what `usage` needs.
+    /// Checks that the request may decrypt a version, and unwraps its data key if `usage` needs it.
     pub(super) async fn unlock(
         &self,
         bucket: &Bucket,

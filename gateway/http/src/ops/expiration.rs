@@ -6,7 +6,7 @@ use ringfort_s3::expiration::rule_id_text;
 use ringfort_s3::lifecycle::ScheduledExpiry;
 use ringfort_s3::time::http_date;
 
-/// Says when an upload is aborted, if a rule does so.
+/// Adds the headers that say when a lifecycle rule will abort an upload, if any rule applies.
 pub(super) fn put_abort_date(expiration: Option<ScheduledExpiry<'_>>, headers: &mut HeaderMap) {
     if let Some(expiration) = expiration {
         put_header(headers, "x-amz-abort-date", &http_date(expiration.at_ms));
@@ -14,7 +14,7 @@ pub(super) fn put_abort_date(expiration: Option<ScheduledExpiry<'_>>, headers: &
     }
 }
 
-/// Says when an object expires.
+/// Adds the header that says when an object expires.
 pub(super) fn put_expiration(expiration: Option<&str>, headers: &mut HeaderMap) {
     if let Some(expiration) = expiration {
         put_header(headers, "x-amz-expiration", expiration);

@@ -1,7 +1,7 @@
 //! MinIO's forced deletes: of a bucket with its contents, and of a key with its versions and the keys below it.
 //!
-//! Promises: each version goes as an entry of DeleteObjects would; nothing is deleted if the requester may not delete everything,
-//! or if the bucket has object lock or snapshots.
+//! Each version is deleted like an entry of DeleteObjects. Nothing is deleted unless the requester may delete everything, nor if
+//! the bucket has object lock or snapshots.
 
 use super::RequestContext;
 use super::delete_bucket::delete_bucket;
@@ -22,7 +22,7 @@ use ringfort_wire::message::{After, ListWhat};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-/// Which keys go.
+/// The keys to delete.
 #[derive(Clone, Copy)]
 enum Selection<'a> {
     Key(&'a str),
@@ -33,7 +33,7 @@ enum Selection<'a> {
 #[derive(Clone, Copy, PartialEq)]
 enum Pass {
     Authorize,
-    /// These go first, so that none becomes current, even if the request fails halfway.
+    /// Older versions are deleted first, so that none of them becomes current, even if the request fails halfway.
     DeleteOlderVersions,
     DeleteRest,
 }
@@ -81,6 +81,7 @@ async fn purge(
         let why = "A forced delete is not allowed in a bucket with object lock or snapshots.";
         return Err(S3Error::invalid_request(why).into());
     }
+
     let batch = request.implied(Operation::DeleteObjects, None, request.headers().clone())?;
     for pass in [Pass::Authorize, Pass::DeleteOlderVersions, Pass::DeleteRest] {
         if pass == Pass::DeleteOlderVersions && bucket.versioning == Versioning::Unversioned {
@@ -101,7 +102,8 @@ async fn purge(
     Ok(())
 }
 
-/// The error names no key: the requester may not be allowed to list them.
+/// Checks that the requester may delete all entries. The error names no key, because the requester may not be allowed to list
+/// keys.
 async fn authorize_all(
     batch: &RequestContext,
     bucket: &Bucket,
@@ -126,7 +128,7 @@ async fn delete_all(
     Ok(())
 }
 
-/// Some of the selected versions, and where to continue.
+/// Lists the next page of versions to delete, and returns it with the position at which to continue.
 #[boxed]
 async fn page<'a>(
     request: &RequestContext,
@@ -177,7 +179,8 @@ async fn page<'a>(
             )
         }
     };
-    // A key comes before all others that begin with it.
+
+    // The listing was by prefix. The exact key sorts first, so cut the page off at the first other key.
     if let Selection::Key(key) = selection
         && let Some(end) = entries.iter().position(|it| it.key != key)
     {

@@ -30,7 +30,7 @@ use ringfort_types::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
 
 const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
-/// Room for the headers of most answers, with those that every answer gets.
+/// The initial capacity of the header map. It fits most responses, including the headers that the server adds later.
 const HEADERS_USUAL: usize = 12;
 
 /// Which bytes to return, and how to describe them.
@@ -40,12 +40,12 @@ struct ByteSelection {
     is_partial: bool,
     /// Checksums of exactly these bytes, if there are any.
     checksums: Vec<StoredChecksum>,
-    /// Parts of the object, for the composite checksum's text and `x-amz-mp-parts-count`.
+    /// The object's number of parts, for `x-amz-mp-parts-count` and the suffix of a composite checksum.
     part_count: u16,
     names_part_count: bool,
 }
 
-/// Returns the object, or the result of its conditions.
+/// Returns the object, or status 304 or 412 if the request's conditions say so.
 pub(super) async fn get_object(
     request: &RequestContext,
     bucket: &Bucket,
@@ -60,6 +60,7 @@ pub(super) async fn get_object(
         )
         .into());
     }
+
     let object = request.object(bucket)?;
     let mut found = request.find(bucket, is_get).await?;
     let usage = if wants_checksums(request.headers()) {
@@ -69,6 +70,7 @@ pub(super) async fn get_object(
     };
     request.unlock(bucket, &mut found, usage).await?;
     let head = &found.head;
+
     match evaluate_read(
         &ReadCondition::parse(request.headers()),
         &ETag::from_text(&head.etag),
@@ -83,6 +85,7 @@ pub(super) async fn get_object(
             return Ok(response);
         }
     }
+
     let selected = match part {
         Some(number) if head.part_count > 0 => {
             select_part(head, &object.parts_of(&found).await?, number)?
@@ -99,6 +102,7 @@ pub(super) async fn get_object(
     } else {
         ResponseBody::Empty
     };
+
     let mut response = respond(request, head, &overrides, &selected, body);
     request
         .hide_restricted(bucket, head, response.headers_mut())
@@ -108,7 +112,7 @@ pub(super) async fn get_object(
     if let Some(status) = replication_status(bucket, object.key.as_str(), head) {
         put_header(response.headers_mut(), STATUS_HEADER, status);
     }
-    // As on S3, omitted if a version is named, even the newest.
+    // As on S3, the expiration header is omitted if the request names a version, even the newest.
     if request.routed.version.is_none() {
         let expiration = object
             .expiration(head, head.modified_ms)
@@ -128,11 +132,12 @@ fn respond(
 ) -> Response {
     let mut response = Response::new(body);
     let length = selected.bytes.end - selected.bytes.start;
-    // A 206 states its byte range (RFC 9110, 15.3.7.1), and an empty range cannot be expressed.
+    // An empty selection gets status 200. A 206 must state its byte range (RFC 9110, 15.3.7.1), which cannot be empty.
     let is_partial = selected.is_partial && length > 0;
     if is_partial {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
+
     let headers = response.headers_mut();
     headers.reserve(HEADERS_USUAL);
     write_object(head, overrides, headers);
@@ -154,6 +159,7 @@ fn respond(
             &selected.part_count.to_string(),
         );
     }
+
     write_checksums(
         request.headers(),
         &selected.checksums,
@@ -164,7 +170,7 @@ fn respond(
         && let Some(object) = head.checksums.first()
         && headers.contains_key(CHECKSUM_TYPE)
     {
-        // The value is the part's; the type is the object's, as S3 has it.
+        // As on S3, a part is sent with its own checksum value, but with the checksum type of the whole object.
         put_header(
             headers,
             CHECKSUM_TYPE,
@@ -174,7 +180,7 @@ fn respond(
     response
 }
 
-/// The range that the client asks for, if it applies to this object.
+/// Returns the `Range` header, unless `If-Range` says to ignore it for this object.
 fn range_of<'a>(headers: &'a HeaderMap, head: &ObjectHead) -> Option<&'a [u8]> {
     range_counts(headers, &ETag::from_text(&head.etag))
         .then(|| headers.get(RANGE).map(HeaderValue::as_bytes))
@@ -193,7 +199,7 @@ fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<ByteSelectio
         Extent::Part(range) => ByteSelection {
             bytes: range.first()..range.last() + 1,
             is_partial: true,
-            // The object's checksum does not cover a range, but an SDK would check the range against it.
+            // Omit the whole object's checksum from a partial response, or an SDK would check the range against it.
             checksums: if range.len() == head.size {
                 head.checksums.clone()
             } else {
@@ -205,7 +211,7 @@ fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<ByteSelectio
     })
 }
 
-/// An object put in one piece is its own first part.
+/// Selects a part of an object that was uploaded in one piece. The whole object counts as part 1.
 fn select_only_part(head: &ObjectHead, number: u16) -> Result<ByteSelection, S3Error> {
     if number > 1 {
         return Err(part_out_of_range(head, number));
@@ -219,8 +225,8 @@ fn select_only_part(head: &ObjectHead, number: u16) -> Result<ByteSelection, S3E
     })
 }
 
-/// Parts count from 1 to `x-amz-mp-parts-count`, whatever numbers they were uploaded with: SDKs download an object by
-/// asking for each of them, and S3's refusal compares with the count (`ActualPartCount`).
+/// Selects a part of a multipart object. Parts count from 1 to `x-amz-mp-parts-count`, whatever numbers they were uploaded with.
+/// SDKs rely on that to download all parts, and S3's own error compares the number with the count (`ActualPartCount`).
 fn select_part(
     head: &ObjectHead,
     parts: &[PartSummary],
@@ -321,6 +327,7 @@ mod tests {
             part_count: 3,
             ..head(8)
         };
+
         let bytes = |number| select_part(&object, &parts, number).map(|part| part.bytes);
         assert_eq!(bytes(1).unwrap(), 0..5);
         assert_eq!(bytes(2).unwrap(), 5..7);

@@ -26,6 +26,7 @@ pub(super) async fn get_object_attributes(
         .unwrap_or(PAGE_MAX)
         .min(PAGE_MAX);
     let marker = number(request.headers(), "x-amz-part-number-marker")?.unwrap_or(0);
+
     let mut found = request.find(bucket, false).await?;
     request
         .unlock(bucket, &mut found, KeyUse::Checksums)
@@ -42,6 +43,7 @@ pub(super) async fn get_object_attributes(
     } else {
         None
     };
+
     let attributes = ObjectAttributes {
         etag: head.etag.clone(),
         // S3 appends the part count to a composite checksum everywhere but here.
@@ -50,6 +52,7 @@ pub(super) async fn get_object_attributes(
         storage_class: labels::storage_class(&head.extensions).map(str::to_owned),
         size_bytes: head.size,
     };
+
     let mut response = xml(object_attributes(wanted, &attributes));
     put_header(
         response.headers_mut(),
@@ -60,8 +63,10 @@ pub(super) async fn get_object_attributes(
     Ok(response)
 }
 
-/// S3 lists parts only for objects whose parts have checksums that the client chose: here, all have some. They are
-/// counted as GET counts them.
+/// Builds one page of an object's parts, numbered from 1 as in GetObject.
+///
+/// S3 lists parts only if the client chose checksums for them. Ringfort computes a checksum for every part, and always lists
+/// them.
 fn page(
     head: &ObjectHead,
     parts: Vec<PartSummary>,
@@ -81,6 +86,7 @@ fn page(
             checksums: stored_checksums::to_document(&part.checksums, 0),
         })
         .collect();
+
     AttributesParts {
         total: u32::from(head.part_count),
         part_number_marker: marker,

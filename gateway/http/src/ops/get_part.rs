@@ -24,10 +24,10 @@ use std::ops::Range;
 
 /// A part, and where its bytes are.
 struct Part {
-    /// The object that holds them, or one made of this part alone.
+    /// The object that contains the part. For an open upload, this is the part presented as an object.
     holder: ObjectVersion,
     bytes: Range<u64>,
-    /// Not kept once the upload is completed.
+    /// The part's ETag. It is known only while the upload is open.
     etag: Option<String>,
     checksums: Vec<StoredChecksum>,
     status: &'static str,
@@ -48,6 +48,7 @@ pub(super) async fn get_part(
             (start..start + range.len(), Some(range.content_range(size)))
         }
     };
+
     let length = bytes.end - bytes.start;
     let body = match length {
         0 => ResponseBody::Empty,
@@ -56,6 +57,7 @@ pub(super) async fn get_part(
             left: length,
         },
     };
+
     let mut response = Response::new(body);
     if content_range.is_some() {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -71,7 +73,7 @@ pub(super) async fn get_part(
     }
     match content_range {
         Some(range) => put_header(headers, CONTENT_RANGE.as_str(), &range),
-        // The checksum does not cover a range.
+        // The checksum covers the whole part, so it is not sent with a range.
         None => write_checksums(request.headers(), &part.checksums, 0, headers),
     }
     Ok(response)
@@ -104,7 +106,8 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
             request.unlock(bucket, &mut holder, KeyUse::Body).await?;
             return completed(object, holder, number).await;
         };
-        // The owner of the current object says nothing about the new one.
+
+        // Authorize against the upload's own ACL. The key's current object may have a different owner.
         let context = request.context(bucket, &access, None).await?;
         request.permit(
             bucket,
@@ -122,7 +125,8 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
                 holder,
             });
         }
-        // Parts are cleared once their upload ends. If it is still open, the part does not exist.
+
+        // The part is missing. If the upload has just ended, that is because its parts were cleared, so look again.
         if object.state().await?.has_open(id) {
             return Err(ErrorCode::NoSuchPart.into());
         }
@@ -130,7 +134,10 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
     Err(S3Error::kept_changing().into())
 }
 
-/// A rewrite gives the body another owner. The key's record of the upload then tells, for as long as it is kept.
+/// Whether `head` is the object that `upload` was completed into.
+///
+/// Normally the upload still owns the body. After a background rewrite it does not, and only the key's list of recently ended
+/// uploads can tell.
 fn is_made_by(head: &ObjectHead, upload: UploadId, state: &KeyState) -> bool {
     let ended = state
         .ended
@@ -141,7 +148,7 @@ fn is_made_by(head: &ObjectHead, upload: UploadId, state: &KeyState) -> bool {
         || matches!(ended, Some(UploadEnd::Completed { version, .. }) if *version == head.version)
 }
 
-/// A part of the object that the upload has become.
+/// Finds a part in the object that a completed upload has become.
 async fn completed(
     object: ObjectHandle<'_>,
     holder: ObjectVersion,

@@ -5,10 +5,10 @@ use crate::exchange::{Response, empty};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 
-/// Names the bucket as policies do.
+/// The response header with the bucket's ARN, which is how policies name it.
 pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";
 
-/// Confirms that the bucket exists, and says where.
+/// Confirms that the bucket exists, and returns its region.
 pub(super) fn head_bucket(bucket: &Bucket) -> Response {
     let mut response = empty(StatusCode::OK);
     put_header(response.headers_mut(), "content-type", "application/xml");

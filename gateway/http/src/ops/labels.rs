@@ -1,6 +1,6 @@
 //! The labels that a request gives a new object: its storage class, tags, a lock, and an access control list.
 //!
-//! Promises: nothing is labelled until every process in the cluster can read labels; unlabelled objects keep their format.
+//! No label is stored until every process in the cluster can read it. Objects without labels keep the older stored format.
 
 use super::RequestContext;
 use ringfort_catalog::Bucket;
@@ -41,7 +41,7 @@ impl RequestContext {
         }
     }
 
-    /// Refuses checksums until the cluster can store them.
+    /// Refuses the newer checksum algorithms until the cluster can store them.
     pub(super) fn check_checksums(&self) -> Result<(), S3Error> {
         match newer_algorithm(self.headers()) {
             Some(header) => self.require_level(level::NEWER_CHECKSUMS, header),
@@ -49,13 +49,14 @@ impl RequestContext {
         }
     }
 
-    /// Refuses what some process of the cluster could not read yet. `name`: the header that asks for it.
+    /// Refuses the request if the cluster's feature level is too low to store the extension `form`. `name` is the header or
+    /// subresource that needs it, for the error message.
     pub(super) fn require_form(&self, form: ExtensionTag, name: &str) -> Result<(), S3Error> {
         self.require_level(form.level(), name)
     }
 
     fn require_level(&self, needed: Level, name: &str) -> Result<(), S3Error> {
-        // Without a layout nothing is written anyway.
+        // The level is unknown until the cluster's layout has arrived, but nothing can be written before then anyway.
         let Some(layout) = self.coordinator().layout() else {
             return Ok(());
         };

@@ -9,10 +9,11 @@ use ringfort_s3::operation::Operation;
 use ringfort_types::id::ObjectKey;
 
 impl RequestContext {
-    /// Replaces the key and the copy's source with their stored names. Authorization must see only those.
+    /// Replaces the request's key and copy source with the names under which they are stored. This must happen before
+    /// authorization.
     pub(super) async fn resolve_keys(&mut self) -> Result<(), S3Error> {
         if let Some(stored) = self.other_name(self.routed.key.as_ref()).await? {
-            // Under another name, a replica would join the history of another key.
+            // Never rename a replicated version, because it would end up in the history of another key.
             if matches!(self.routed.operation, Operation::Replica(_)) {
                 let why = LeadingSlash::UNREACHABLE;
                 return Err(S3Error::with_message(ErrorCode::InvalidArgument, why));

@@ -15,7 +15,7 @@ use ringfort_s3::token;
 use ringfort_s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
 use ringfort_wire::task::boxed;
 
-/// Any of these makes the answer paginated, and adds the region of every bucket.
+/// The query parameters that turn on pagination. A paginated response also has the region of every bucket.
 const PAGED: [&str; 4] = [
     "bucket-region",
     "continuation-token",
@@ -23,12 +23,13 @@ const PAGED: [&str; 4] = [
     "prefix",
 ];
 
-/// Tokens are bound to the listing and to the account whose buckets it shows.
+/// Returns the scope for signing continuation tokens, so that a token is valid only for listing this account's buckets.
 fn scope(account: &str) -> String {
     format!("buckets of {account}")
 }
 
-/// Shows the buckets that the key is valid for. Without the right to that, MinIO's users see those that they may use, if any.
+/// Lists the buckets that the access key is valid for. As on MinIO, a user from MinIO who lacks `s3:ListAllMyBuckets` still sees
+/// the buckets that it may use.
 #[boxed]
 pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, OperationError> {
     let (signer, query) = (request.signer()?, &request.routed.query);
@@ -42,6 +43,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
             return Err(ErrorCode::AccessDenied.into());
         }
     };
+
     let prefix = query.get("prefix").unwrap_or("");
     let region = query.get_spoken("bucket-region");
     // Clients older than these parameters expect all buckets in one answer, and no region.
@@ -54,6 +56,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
     let page_max = page_max
         .and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX);
+
     let names = names_for(request, signer, prefix, after.as_deref());
     // Each bucket takes a read, so stop at the first one that does not fit on the page.
     let mut buckets = request.gateway.catalog().recorded_buckets(names);
@@ -68,10 +71,12 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
         }
     }
     drop(buckets);
+
     let is_whole = prefix.is_empty() && region.is_none() && after.is_none();
     if filter.is_some() && is_whole && shown.is_empty() {
         return Err(ErrorCode::AccessDenied.into());
     }
+
     let is_truncated = shown.len() > page_max;
     shown.truncate(page_max);
     let next = match shown.last().filter(|_| is_truncated) {
@@ -85,6 +90,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
         }
         None => None,
     };
+
     Ok(xml(write_buckets(&ListBuckets {
         owner: owner(&signer.owner),
         buckets: shown
@@ -108,7 +114,8 @@ async fn read_token(request: &RequestContext, text: &str) -> Result<String, Oper
     })?)
 }
 
-/// The names with `prefix` and after `after`: of the buckets that the key is limited to, or else of all.
+/// Streams the bucket names that have `prefix` and sort after `after`. If the access key is limited to certain buckets, only
+/// their names are considered.
 fn names_for<'a>(
     request: &'a RequestContext,
     signer: &AccessKey,

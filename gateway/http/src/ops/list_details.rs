@@ -1,4 +1,4 @@
-//! What a listing shows on request, at the cost of a read for each object: restored copies, and MinIO's `metadata=true`.
+//! Optional details in listings, which cost a read per object: the restore status, and MinIO's `metadata=true`.
 
 use super::RequestContext;
 use super::object_headers::{TAGGING_COUNT, write_object};
@@ -20,7 +20,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
-/// An object of a listing, with its version id if the listing is one of versions.
+/// A listed object, with its version id in ListObjectVersions.
 pub(super) type ListedEntry<'a> = (&'a mut ListedObject, Option<&'a str>);
 
 impl RequestContext {
@@ -29,7 +29,8 @@ impl RequestContext {
         Ok(wants_restore_status(self.headers())? || self.wants_metadata())
     }
 
-    /// Ringfort's imports and links ask every store for metadata, in case it comes free. Here it would slow each of their passes.
+    /// Whether to honour `metadata=true`. It is ignored for Ringfort's own imports and replication, which send it to every store
+    /// in case it is free there. Here it would slow down each of their passes.
     fn wants_metadata(&self) -> bool {
         let agent = self.headers().get(USER_AGENT);
         self.routed.query.get("metadata") == Some("true")
@@ -48,10 +49,12 @@ impl RequestContext {
             let class = object.storage_class.as_deref();
             wants_metadata || class.is_some_and(|class| TRANSITION_CLASSES.contains(&class))
         });
+
         let keys: Vec<(&str, Option<&str>)> =
             entries.iter().map(|(it, id)| (&*it.key, *id)).collect();
         let objects = self.gateway.objects();
         let heads = objects.listed_heads(self, bucket, &keys).await?;
+
         for ((object, version), head) in entries.into_iter().zip(heads) {
             let Some(head) = head else { continue };
             if wants_restore {
@@ -79,6 +82,7 @@ impl RequestContext {
         if self.may_read(bucket, &read_tags, head).await? {
             object.tags = labels::tags(&head.extensions);
         }
+
         if !self.may_head(bucket, (key, version), head).await? {
             return Ok(());
         }
@@ -90,6 +94,7 @@ impl RequestContext {
         for listed_anyway in [ACCEPT_RANGES, ETAG, LAST_MODIFIED, TAGGING_COUNT] {
             headers.remove(listed_anyway);
         }
+
         let headers = headers.iter().map(|(name, value)| {
             let value = String::from_utf8_lossy(value.as_bytes());
             (name.to_string(), value.into_owned())

@@ -1,7 +1,7 @@
 //! ListMultipartUploads (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListMultipartUploads.html>).
 //!
-//! By key, then by upload id, which begins with the upload's start time. So a marker means the same on every page, whatever was
-//! opened or ended in between.
+//! Uploads are sorted by key, then by upload id, which begins with the upload's start time. So a marker stays valid, whichever
+//! uploads are opened or ended between pages.
 
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
@@ -40,12 +40,14 @@ pub(super) async fn list_multipart_uploads(
         encodes_url,
         ..ListMultipartUploads::default()
     };
+
     let limit = usize::try_from(uploads_max).unwrap_or(0);
     // A snapshot has no open uploads.
     if limit == 0 || bucket.as_of.is_some() {
         request.confirm(bucket).await?;
         return Ok(xml(write_uploads(&response)));
     }
+
     let after = match after_marker(key_marker, prefix, delimiter) {
         // The marker's key is listed again, for its uploads after the marker.
         After::Key(key) if id_marker.is_some() => After::At(key),
@@ -55,7 +57,7 @@ pub(super) async fn list_multipart_uploads(
         prefix: prefix.to_owned(),
         after,
         delimiter: delimiter.map(str::to_owned),
-        // One more than shown: the marker's key may have nothing left.
+        // Ask for one extra key, because the marker's key may have no uploads left.
         limit: limit + 1,
         what: ListWhat::Uploads,
     };
@@ -63,13 +65,14 @@ pub(super) async fn list_multipart_uploads(
         .coordinator()
         .list_in_pieces(bucket.reference, &list)
         .await?;
+
     let mut rows = to_rows(found.entries, key_marker, id_marker);
     response.is_truncated = found.is_truncated || rows.len() > limit;
     rows.truncate(limit);
     let last_upload = rows
         .iter()
         .rfind(|row| matches!(row, ListingRow::Upload(..)));
-    // S3 names the last upload of the last page, too.
+    // S3 sets the next markers on the last page too, to its last upload.
     match rows
         .last()
         .filter(|_| response.is_truncated)
@@ -80,7 +83,8 @@ pub(super) async fn list_multipart_uploads(
             response.next_upload_id_marker = upload.id.to_string();
         }
         Some(ListingRow::Prefix(prefix)) => response.next_key_marker = prefix.clone(),
-        // The time was up before the next upload was found. The marker names an object, so only those who may list it get one.
+        // The listing ran out of time before it found an upload. The marker would reveal the key of an object, so it is given
+        // only to a requester who may list that key.
         None if response.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
             Some(key) if request.may_list(bucket, &key).await => {
                 response.next_key_marker = key.into()
@@ -92,6 +96,7 @@ pub(super) async fn list_multipart_uploads(
         },
         None => {}
     }
+
     for row in rows {
         match row {
             ListingRow::Upload(key, upload) => response.uploads.push(listed(bucket, key, upload)),
@@ -101,11 +106,12 @@ pub(super) async fn list_multipart_uploads(
     Ok(xml(write_uploads(&response)))
 }
 
-/// The key marker that continues at `next`. A key under a common prefix is none, because it would skip all of that prefix.
+/// Returns a key marker that continues the listing at `next`, if there is one. A key under a common prefix cannot be a marker,
+/// because it would skip the rest of that prefix.
 fn marker_of(next: After, list: &ListQuery) -> Option<ObjectKey> {
     let key = match next {
         After::Key(key) => key,
-        // The position after a key's versions.
+        // A key followed by `\u{1}` is the position just after that key's versions.
         After::At(text) => text.strip_suffix('\u{1}')?.to_owned(),
         After::Start | After::Prefix(_) => return None,
     };
@@ -115,7 +121,7 @@ fn marker_of(next: After, list: &ListQuery) -> Option<ObjectKey> {
     }
 }
 
-/// S3 ignores an upload id marker without a key marker.
+/// Parses `upload-id-marker`. As on S3, it is ignored without a key marker.
 fn id_marker(key_marker: &str, text: Option<&str>) -> Result<Option<UploadId>, S3Error> {
     match text {
         Some(text) if !key_marker.is_empty() && !text.is_empty() => {

@@ -19,7 +19,7 @@ use ringfort_s3::xml::write_versions::{
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, ListWhat};
 
-/// Every version of every key.
+/// Lists one page of the bucket's versions and delete markers.
 pub(super) async fn list_object_versions(
     request: &RequestContext,
     bucket: &Bucket,
@@ -36,10 +36,12 @@ pub(super) async fn list_object_versions(
         encodes_url: encodes_url(query)?,
         ..VersionsPage::default()
     };
+
     let has_ids = bucket.versioning != Versioning::Unversioned;
     let is_id = |text: &str| bucket.has_original_ids() || (has_ids && stored_id(text).is_some());
     let marker = marked_version(&page.key_marker, version_id_marker, is_id)?;
     let after = after_marker(&page.key_marker, &page.prefix, page.delimiter.as_deref());
+
     if page.max_keys == 0 {
         request.confirm(bucket).await?;
     } else if has_ids {
@@ -54,6 +56,7 @@ pub(super) async fn list_object_versions(
     } else {
         add_objects(request, bucket, after, &mut page).await?;
     }
+
     if request.wants_details()? {
         let objects = page
             .versions
@@ -83,12 +86,14 @@ async fn add_objects(
         what: ListWhat::Objects,
     };
     let found = request.coordinator().list(bucket.reference, &query).await?;
+
     let null = || VersionId::Null.as_str().to_owned();
     let last = found.entries.last().filter(|_| found.is_truncated);
     page.next = last.map(|last| {
         let is_object = matches!(last, Listed::Object { .. });
         (last.name().to_owned(), is_object.then(null))
     });
+
     for entry in found.entries {
         match entry {
             Listed::Object { key, summary } => page.versions.push(VersionEntry {
@@ -120,14 +125,16 @@ async fn add_versions(
         .objects()
         .list_versions(bucket, &query)
         .await?;
+
     let original_id = match found.entries.last() {
         Some(ListedVersion::Version(it)) => it.original_id.clone(),
         _ => None,
     };
-    // A null version goes by its stored id here, because it may have moved by the time the next page is requested.
+    // The marker names a null version by its internal id. By the next request, `null` may refer to a newer version.
     page.next = found
         .next
         .map(|(key, id)| (key, original_id.or(id.map(id_text))));
+
     for entry in found.entries {
         match entry {
             ListedVersion::Version(it) => page.versions.push(VersionEntry {
@@ -152,7 +159,8 @@ async fn add_versions(
     Ok(())
 }
 
-/// The version after which the page begins, if one is named. `is_id`: whether a version of the bucket could have this id.
+/// Parses the markers into the version after which the page begins, if they name one. `is_id` says whether a version of this
+/// bucket could have a given id.
 fn marked_version(
     key_marker: &str,
     marker: Option<&str>,
@@ -174,7 +182,7 @@ fn marked_version(
                 |version: &VersionId| *version == VersionId::Null || is_id(version.as_str());
             let version = version.filter(is_one);
             let version = version.ok_or_else(|| refuse("Invalid version id specified"))?;
-            // No key is this long, so the position after it is also after its versions.
+            // If the key marker is too long to be a key, it has no versions, so the version marker can be ignored.
             Ok(ObjectKey::parse(key_marker).map(|key| (key, version)))
         }
     }
@@ -203,7 +211,7 @@ async fn after_version(
     })
 }
 
-/// The position after a key is after all of its versions.
+/// Converts a position among keys to one among versions. "After a key" becomes "after all versions of that key".
 pub(super) fn after_versions_of(after: After) -> AfterVersion {
     AfterVersion::Key(match after {
         After::Key(key) => After::Prefix(format!("{key}\0")),

@@ -13,7 +13,7 @@ use ringfort_s3::xml::write_list::{
 use ringfort_s3::{stored_checksums, token};
 use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
-/// Version 1: from `marker`.
+/// Handles ListObjects (version 1), which continues from `marker`.
 pub(super) async fn list_objects(
     request: &RequestContext,
     bucket: &Bucket,
@@ -22,12 +22,13 @@ pub(super) async fn list_objects(
     let marker = request.routed.query.get("marker").unwrap_or("");
     let after = after_marker(marker, &asked.prefix, asked.delimiter.as_deref());
     let (page, last) = asked.page(request, bucket, after).await?;
-    // S3 names the next marker only where folded prefixes may be the last entry; else it is the last key.
+    // S3 sends `NextMarker` only with a delimiter, when the last entry may be a common prefix. Otherwise clients use the last
+    // key.
     let next = last.filter(|_| page.is_truncated && page.delimiter.is_some());
     Ok(xml(write_v1(&page, marker, next.as_ref().map(name_of))))
 }
 
-/// Version 2: from a token, or from `start-after`.
+/// Handles ListObjectsV2, which continues from a token or from `start-after`.
 pub(super) async fn list_objects_v2(
     request: &RequestContext,
     bucket: &Bucket,
@@ -35,7 +36,7 @@ pub(super) async fn list_objects_v2(
     let query = &request.routed.query;
     let asked = ListRequest::parse(request, fetches_owner(query))?;
     let scope = match bucket.as_of {
-        // Otherwise a listing could go on in a later snapshot with the same name.
+        // Bind the token to this snapshot, or a listing could continue in a later snapshot with the same name.
         Some(snapshot) => format!("objects of {} at {}", bucket.reference.id, snapshot.0),
         None => format!("objects of {}", bucket.reference.id),
     };
@@ -44,13 +45,15 @@ pub(super) async fn list_objects_v2(
             let key = request.gateway.catalog().token_key().await?;
             from_payload(token::open(&key, &scope, text)?)?
         }
-        // An empty token counts as absent, as clients that start their loops with one expect; it is still echoed.
+        // An empty token counts as absent, because some clients start their loops with one. The response still echoes it.
         _ => match query.get("start-after") {
             None | Some("") => After::Start,
             Some(key) => after_key(key, &asked.prefix, asked.delimiter.as_deref()),
         },
     };
-    // A token names any position; the markers of the other forms name keys that were shown.
+
+    // A short or empty page is fine here, because a token can hold any position. The markers of other listings must be listed
+    // keys.
     let (page, last) = asked.page_or_piece(request, bucket, after, true).await?;
     let next = match last.filter(|_| page.is_truncated) {
         Some(last) => {
@@ -59,6 +62,7 @@ pub(super) async fn list_objects_v2(
         }
         None => None,
     };
+
     let v2 = ListV2 {
         continuation_token: query.get("continuation-token").map(str::to_owned),
         next_continuation_token: next,
@@ -104,7 +108,8 @@ impl ListRequest {
         self.page_or_piece(request, bucket, after, false).await
     }
 
-    /// As [`ListRequest::page`]; if a partial page is allowed, even an empty one has a position.
+    /// Like [`ListRequest::page`]. If `may_be_piece` is set, the page may end early or be empty, and still has a position to
+    /// continue at.
     async fn page_or_piece(
         self,
         request: &RequestContext,
@@ -125,6 +130,7 @@ impl ListRequest {
             request.confirm(bucket).await?;
             return Ok((page, None));
         }
+
         let query = ListQuery {
             prefix: self.prefix,
             after,
@@ -138,6 +144,7 @@ impl ListRequest {
         } else {
             objects.list(bucket, &query).await?
         };
+
         page.is_truncated = found.is_truncated;
         let last = found.entries.last().map(|entry| match entry {
             Listed::Object { key, .. } | Listed::Uploads { key, .. } | Listed::Versions(key) => {
@@ -146,6 +153,7 @@ impl ListRequest {
             Listed::Prefix(prefix) => After::Prefix(prefix.clone()),
         });
         let last = found.next.filter(|_| may_be_piece).or(last);
+
         page.objects.reserve(found.entries.len());
         for entry in found.entries {
             match entry {
@@ -157,6 +165,7 @@ impl ListRequest {
                 Listed::Uploads { .. } | Listed::Versions(_) => {}
             }
         }
+
         if request.wants_details()? {
             let objects = page
                 .objects

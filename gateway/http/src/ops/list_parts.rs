@@ -31,8 +31,9 @@ pub(super) async fn list_parts(
         }
         _ => (Vec::new(), false),
     };
-    // Parts are cleared once their upload ends. If it is still open, none were missing.
+    // Check that the upload is still open. If it has ended meanwhile, some parts may have been cleared before we listed them.
     let upload = object.find_upload(upload.id).await?;
+
     let named = upload.checksum.map(|(kind, is_composite)| {
         (
             stored_checksums::to_algorithm(kind).name(),

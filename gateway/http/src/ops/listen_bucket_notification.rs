@@ -41,6 +41,7 @@ pub(super) async fn listen(
         .catalog()
         .require(ExtensionTag::BUCKET_FEED, "Listening for events")
         .map_err(S3Error::from)?;
+
     let permit = Arc::clone(&gateway.listeners)
         .try_acquire_owned()
         .map_err(|_| S3Error::slow_down("too many clients listen for events"))?;
@@ -54,6 +55,7 @@ pub(super) async fn listen(
         Err(WatchError::Catalog(error)) => return Err(error.into()),
         Ok(_) | Err(_) => return Err(OperationError::BucketChanged),
     };
+
     let filler = Bytes::from(wanted.filler);
     let listener = Listener {
         request,
@@ -65,11 +67,12 @@ pub(super) async fn listen(
         async move { Some((listener.next_lines().await?, listener)) }.boxed()
     });
     let lines = stream::iter([filler]).chain(lines);
+
     let mut response = Response::new(ResponseBody::Endless(lines.boxed()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    // Otherwise nginx holds the lines back.
+    // Without this header, nginx would buffer the events.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
 }
@@ -82,7 +85,8 @@ struct Listener {
 }
 
 impl Listener {
-    /// `None` ends the answer, rather than go on after a gap.
+    /// Waits for the next events, or returns a keep-alive filler. Returns `None` to end the response, which is better than
+    /// continuing after events were missed.
     async fn next_lines(&mut self) -> Option<Bytes> {
         let ping_at = Instant::now() + self.wanted.ping;
         let mut selected: Vec<KeyEvent> = Vec::new();
@@ -102,6 +106,7 @@ impl Listener {
                 }
             }
         }
+
         self.authorize_again().await.ok()?;
         if selected.is_empty() {
             return Some(self.wanted.filler.into());
@@ -114,7 +119,7 @@ impl Listener {
         Some(lines.collect::<String>().await.into())
     }
 
-    /// The key may have been deleted since, or a policy changed.
+    /// Authorizes the listener again, because its access key may have been deleted or a policy changed since it connected.
     async fn authorize_again(&mut self) -> Result<(), OperationError> {
         let request = &mut self.request;
         if let Some(key) = &request.key {
@@ -128,9 +133,9 @@ impl Listener {
     }
 }
 
-/// MinIO does not encode the key for a listener.
+/// Formats an event as one line of JSON. As on MinIO, listeners get the object key without URL encoding.
 async fn line(request: &RequestContext, bucket: &Bucket, found: &KeyEvent) -> String {
-    // A listener has no cursor, so an event without metadata is better than none.
+    // A listener cannot ask for an event again, so send it even if its metadata cannot be read.
     let head = readable_head(request, bucket, found)
         .await
         .unwrap_or_else(|error| {

@@ -24,12 +24,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Whether the operation is answered this way.
+/// Whether the operation may take minutes, so that its response may start before its outcome is known.
 pub(super) fn is_long_running(operation: Operation) -> bool {
     embeds_errors(operation) || operation == Operation::DeleteObjects
 }
 
-/// Whether SDKs look for an error inside a 200. If they do not, an error aborts the answer.
+/// Whether SDKs look for an error inside a 200 response to this operation. If they do not, a late error aborts the response
+/// instead.
 fn embeds_errors(operation: Operation) -> bool {
     matches!(
         operation,
@@ -37,7 +38,8 @@ fn embeds_errors(operation: Operation) -> bool {
     )
 }
 
-/// How long the answer is held back. A new version's id is the ballot of the final write, so an early answer lacks that header.
+/// How long to wait for the outcome before starting the response. The wait is longer if the operation creates a version: its id
+/// is known only at the commit, so a response that starts early lacks the version header.
 fn response_delay(operation: Operation, versioning: Versioning) -> Duration {
     match (operation, versioning) {
         (Operation::CopyObject | Operation::CompleteMultipartUpload, Versioning::Enabled) => {
@@ -47,7 +49,7 @@ fn response_delay(operation: Operation, versioning: Versioning) -> Duration {
     }
 }
 
-/// Does what the request asks, and answers in time.
+/// Runs the request in its own task, and starts the response before the client times out.
 pub(super) async fn run(
     request: &Arc<RequestContext>,
     bucket: Arc<Bucket>,
@@ -56,6 +58,7 @@ pub(super) async fn run(
     let began = Instant::now();
     let invocation = request.request_digest(&bucket, &document);
     let limit = response_delay(request.routed.operation, bucket.versioning);
+
     let own = Arc::clone(request);
     let run = async move {
         catch_panic(&own.request_id, async {
@@ -69,6 +72,7 @@ pub(super) async fn run(
         .gateway
         .tasks()
         .enter(invocation, &request.work, run);
+
     match waiting.within(began, limit).await {
         Some(outcome) => outcome.map(BufferedResponse::into_response),
         None => {
@@ -85,7 +89,8 @@ pub(super) async fn run(
     }
 }
 
-/// Status 200 now, and the document when it is ready. `inside`: renders an error as a document, if clients look for one.
+/// Builds a response that sends status 200 now, and the document when it is ready. `inside` renders a late error as a document,
+/// or returns `None` to abort the response.
 fn keep_alive_response(
     waiting: TaskWaiter,
     inside: impl FnOnce(S3Error) -> Option<String> + Send + 'static,
@@ -100,7 +105,7 @@ fn keep_alive_response(
     let error = async move { watched.await.err().map(|error| error.code) };
     let mut response = xml(String::new());
     *response.body_mut() = ResponseBody::Lasting(KeepAliveBody::new(document, error));
-    // nginx buffers small answers until they are complete, and strips this header.
+    // Without this header, nginx would buffer the whitespace until the response is complete. nginx does not pass the header on.
     response
         .headers_mut()
         .insert("x-accel-buffering", HeaderValue::from_static("no"));

@@ -1,7 +1,7 @@
 //! S3's operations, one per file under AWS's name. Each parses, calls the object layer or the catalog, and responds.
 //!
-//! Promises: an operation answers from what its bucket's generation vouched for; if the bucket has changed, it is reloaded and
-//! the operation is authorized again.
+//! A response never relies on a stale cached bucket. If the bucket has changed, it is reloaded and the operation is authorized
+//! again.
 
 mod abort_multipart_upload;
 mod access_control;
@@ -93,41 +93,41 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// A request whose signature and meaning are known.
+/// A request that has been authenticated and routed to an operation.
 pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) parts: Parts,
     pub(crate) routed: RoutedRequest,
     pub(crate) verified: Arc<VerifiedRequest>,
-    /// How its documents are read and written.
+    /// The dialect of S3 that the client speaks: AWS's or MinIO's.
     pub(crate) dialect: Dialect,
-    /// What it asks for beyond S3.
+    /// The MinIO extension that the request uses, such as a forced delete.
     extension: Option<Extension>,
-    /// The key that signed it; `None`: anonymous.
+    /// The access key that signed the request, or `None` if it is anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
     pub(crate) parameters: Parameters,
-    /// Why the parameters could not be parsed. The request then ends with this error, unless it is denied.
+    /// The error from parsing the parameters. It is reported only after authorization, so that `AccessDenied` takes precedence.
     invalid: Option<S3Error>,
-    /// The tags that a copy takes from its source, once that is read.
+    /// The tags that a copy takes from its source. They are filled in once the source has been read.
     copied_tags: Mutex<Tags>,
     pub(crate) request_id: String,
-    /// How far it is, for those who wait for it. Only the few operations that may take long look at it.
+    /// The request's progress, for clients that wait for it. Only long-running operations use it.
     pub(crate) work: LazyLock<Arc<RequestTask>>,
-    /// Its place among the requests in hand, held also where its client does not wait any more.
+    /// Counts the request against the limit of concurrent requests, even after its client has disconnected.
     pub(crate) _permit: Arc<OwnedSemaphorePermit>,
 }
 
 /// Who sent a request.
 pub(crate) struct Requester {
     pub(crate) verified: VerifiedRequest,
-    /// `None`: anonymous.
+    /// The access key that signed the request, or `None` if it is anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
 }
 
 impl RequestContext {
-    /// Parses the request's parameters. `parts` has the headers that count, including those from a query or a form.
+    /// Parses the request's parameters. `parts` must have the effective headers, including those given in a query or a form.
     pub(crate) fn new(
         gateway: &Arc<Gateway>,
         mut parts: Parts,
@@ -147,6 +147,7 @@ impl RequestContext {
             }
             Err(error) => (Parameters::default(), Some(error)),
         };
+
         Self {
             gateway: Arc::clone(gateway),
             dialect,
@@ -165,7 +166,8 @@ impl RequestContext {
         }
     }
 
-    /// A request that this one implies, from the same sender to the same bucket. It is not authorized yet.
+    /// Builds a sub-request from the same sender to the same bucket, such as one PUT of a batch upload. The caller must authorize
+    /// it.
     fn implied(
         &self,
         operation: Operation,
@@ -180,6 +182,7 @@ impl RequestContext {
         };
         let mut parts = self.parts.clone();
         parts.headers = headers;
+
         Ok(Self {
             gateway: Arc::clone(&self.gateway),
             parameters: Parameters::parse(&routed, &parts.headers, self.now_ms())?,
@@ -218,7 +221,7 @@ impl RequestContext {
         UNIX_EPOCH + Duration::from_millis(self.now_ms())
     }
 
-    /// The Host, if it may begin with a bucket although the request was read in path style.
+    /// Returns the Host if it looks like `bucket.domain` for a domain that is not configured. Errors use it to give a hint.
     fn unknown_host(&self) -> Option<UnknownHost> {
         let host = self.headers().get(HOST).and_then(|host| host.to_str().ok());
         UnknownHost::find(host, &self.gateway.config().base_domains)
@@ -228,13 +231,13 @@ impl RequestContext {
         Ok(self.routed.key.as_ref().ok_or(ErrorCode::InvalidRequest)?)
     }
 
-    /// The upload that the query names. A malformed id names no upload.
+    /// Parses the upload id in the query. A malformed id gives `NoSuchUpload`.
     fn upload_id(&self) -> Result<UploadId, OperationError> {
         let text = self.routed.query.get("uploadId").unwrap_or("");
         Ok(UploadId::parse(text).ok_or_else(|| no_such_upload(text))?)
     }
 
-    /// Names the version in the answer, if the client named it.
+    /// Adds the version id header to the response, if the request named a version.
     fn put_version(&self, headers: &mut HeaderMap) {
         if let Some(version) = &self.routed.version {
             versions::put_version_id(version, headers);
@@ -242,7 +245,7 @@ impl RequestContext {
     }
 }
 
-/// An account as documents show it.
+/// Returns the `Owner` element for an account.
 fn owner(account: &str) -> Owner {
     Owner {
         id: account.to_owned(),
@@ -250,7 +253,7 @@ fn owner(account: &str) -> Owner {
     }
 }
 
-/// Whether the answer describes the bucket itself, so that a cached one would not do.
+/// Whether the operation reads or changes the bucket's own record, so that it must not use the cached bucket.
 fn reads_bucket_itself(operation: Operation) -> bool {
     matches!(
         operation,
@@ -291,7 +294,7 @@ fn reads_bucket_itself(operation: Operation) -> bool {
     )
 }
 
-/// Does what the request asks. The request is boxed, or this future would hold several copies of it.
+/// Authorizes and runs a request. The request is boxed, or this future would hold several copies of it.
 ///
 /// # Errors
 /// The error for the client.
@@ -305,6 +308,7 @@ pub(crate) async fn run(
         limits.enter_key(&mut pace, key, request.routed.operation)?;
         incoming.set_throttle(&pace);
     }
+
     if !request.routed.operation.streams_body() {
         request.verified.refuse_streaming()?;
     }
@@ -313,6 +317,7 @@ pub(crate) async fn run(
         extension.check_signed(&request.verified)?;
     }
     request.resolve_keys().await?;
+
     let response = if Parameters::are_in_document(request.routed.operation) {
         let done = run_with_document(&mut request, incoming, &mut pace).await;
         done.map_err(|failure| refusal(&failure))?
@@ -343,7 +348,8 @@ pub(crate) async fn read(mut request: RequestContext) -> Result<Response, S3Erro
     Ok(throttle(response, pace).await)
 }
 
-/// Reads the document first, because a policy may have conditions on what it sets.
+/// Runs an operation whose parameters are in its XML body. The body is read before authorization, because a policy may have
+/// conditions on those parameters.
 #[boxed]
 async fn run_with_document(
     request: &mut RequestContext,
@@ -387,7 +393,8 @@ async fn run_inner(
     run_in_bucket(request, bucket, &document).await
 }
 
-/// Runs an operation that streams a body. It can start over with a reloaded bucket until it has taken the body.
+/// Runs an operation that streams a request body. If the bucket is stale, the operation is retried, but only as long as it has
+/// not begun to read the body.
 #[boxed]
 async fn upload(
     request: &RequestContext,
@@ -412,7 +419,7 @@ async fn upload(
     Err(S3Error::kept_changing().into())
 }
 
-/// Acts on the current bucket, reloading it if it changes meanwhile.
+/// Runs the operation's handler. If the bucket turns out to be stale, reloads it and tries again.
 async fn run_in_bucket(
     request: &RequestContext,
     mut bucket: Arc<Bucket>,
@@ -423,14 +430,14 @@ async fn run_in_bucket(
             Ok(response) => return Ok(response),
             Err(failure) => failure,
         };
-        // For a copy, the failure may concern its source, which is in another bucket.
+        // Skip this for a copy. Its missing key may be the source, which can be in another bucket.
         if let Some(key) = &request.routed.key
             && !request.routed.operation.is_copy()
         {
             failure = Box::pin(request.hide_if_missing(&bucket, key, failure)).await;
         }
         let again = request.retry_with(&bucket, failure).await?;
-        // It may have emptied the old bucket, and must not empty the new one too.
+        // The bucket was recreated. A forced delete may have emptied the old bucket, and must not empty the new one too.
         if request.is_forced_delete() && again.reference.id != bucket.reference.id {
             return Err(ErrorCode::NoSuchBucket.into());
         }
@@ -439,7 +446,7 @@ async fn run_in_bucket(
     Err(S3Error::kept_changing().into())
 }
 
-/// The document of an operation that takes one; empty for the others, which take no body at all.
+/// Reads and verifies the request's document. For an operation that takes none, refuses an unexpected body and returns no bytes.
 async fn document(
     request: &RequestContext,
     incoming: RequestBody,
@@ -452,14 +459,14 @@ async fn document(
     }
     let mut headers = request.headers().clone();
     if operation == Operation::CompleteMultipartUpload {
-        // Here they describe the new object, not the document.
+        // In this operation, the checksum headers describe the new object and not the document.
         complete_multipart_upload::remove_object_checksums(&mut headers);
     }
     if incoming.is_empty() && !headers.contains_key(CONTENT_LENGTH) {
         headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
     let reader = PayloadReader::new(&request.verified, &headers, None)?;
-    // Boxed: it holds the state of several hashes, and most requests have no document.
+    // Box this future, because it holds the state of several hashes and most requests have no document.
     let (document, _) = Box::pin(incoming.document(reader, bytes_max)).await?;
     Ok(document)
 }

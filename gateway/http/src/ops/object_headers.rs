@@ -21,7 +21,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
 pub(super) const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
 
-/// Headers that S3 shows only to those who may call the operation that reads them
+/// Headers that S3 shows only if the requester may also call the operation listed with them
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadObject.html>).
 static RESTRICTED: [(HeaderName, Operation); 4] = [
     (object_lock::MODE, Operation::GetObjectRetention),
@@ -42,7 +42,7 @@ impl RequestContext {
         self.hide_restricted_of(bucket, named, head, headers).await
     }
 
-    /// The same for another object than the request's own.
+    /// Like [`Self::hide_restricted`], for an object other than the one that the request names.
     pub(super) async fn hide_restricted_of(
         &self,
         bucket: &Bucket,
@@ -67,8 +67,8 @@ impl RequestContext {
     }
 }
 
-/// The headers that a 304 repeats from the 200 it stands for (RFC 9110, 15.4.5): a copy onto itself may have changed how long
-/// caches keep an object without changing its ETag.
+/// Writes the headers that a 304 must repeat from the full response (RFC 9110, 15.4.5). The caching headers matter, because
+/// copying an object onto itself can change them without changing its ETag.
 pub(super) fn write_not_modified(
     head: &ObjectHead,
     overrides: &ResponseOverrides,
@@ -83,13 +83,13 @@ pub(super) fn write_not_modified(
     }
 }
 
-/// ETag and Last-Modified.
+/// Writes the ETag and Last-Modified headers.
 fn write_validators(head: &ObjectHead, headers: &mut HeaderMap) {
     put_header(headers, ETAG, &ETag::from_text(&head.etag).quoted());
     put_header(headers, LAST_MODIFIED, &http_date(head.modified_ms));
 }
 
-/// Everything but length, range and checksums.
+/// Writes the headers that describe an object, except for its length, range and checksums.
 pub(super) fn write_object(
     head: &ObjectHead,
     overrides: &ResponseOverrides,
@@ -116,7 +116,7 @@ pub(super) fn wants_checksums(request: &HeaderMap) -> bool {
         .is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"))
 }
 
-/// Checksums, if the client asked for them.
+/// Writes the checksum headers, if the client asked for them.
 pub(super) fn write_checksums(
     request: &HeaderMap,
     stored: &[StoredChecksum],
@@ -128,7 +128,7 @@ pub(super) fn write_checksums(
     }
 }
 
-/// Last-Modified as conditions compare it.
+/// Returns the object's modification time, for evaluating conditional requests.
 pub(super) fn modified(head: &ObjectHead) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(head.modified_ms)
 }

@@ -22,7 +22,7 @@ use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
-/// Shows until when a version is retained.
+/// Returns a version's retention.
 pub(super) async fn get_object_retention(
     request: &RequestContext,
     bucket: &Bucket,
@@ -57,7 +57,7 @@ async fn show(
     ))
 }
 
-/// Changes until when a version is retained.
+/// Changes a version's retention.
 pub(super) async fn put_object_retention(
     request: &RequestContext,
     bucket: &Bucket,
@@ -98,7 +98,7 @@ pub(super) async fn put_object_legal_hold(
     .await
 }
 
-/// Changes the lock of a version, and notes what it is now.
+/// Changes a version's lock to the result of `next`, and writes `value` to the audit log.
 async fn change(
     request: &RequestContext,
     bucket: &Bucket,
@@ -114,12 +114,14 @@ async fn change(
         .with_version(named)
         .with(document)
         .digest();
+
     let change = |head: &mut ObjectHead| {
         let held = lock(&head.extensions);
         let next = next(&held)?;
         set_lock(&mut head.extensions, &next);
         Ok(next != held)
     };
+
     let changed = object
         .relabel(named, &WriteCondition::None, invocation, change)
         .await?;
@@ -147,9 +149,9 @@ impl RequestContext {
 
     /// Refuses the bypass header, whatever its value, on a bucket without object lock.
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
-        // Programs that empty buckets, such as ceph/s3-tests, send it with DeleteObjects to every bucket.
+        // Tolerate the header in DeleteObjects. Programs that empty buckets, such as ceph/s3-tests, send it to every bucket.
         let is_batch = self.routed.operation == Operation::DeleteObjects;
-        // MinIO's examples send it with every deletion.
+        // Tolerate it from MinIO's clients too, whose examples send it with every deletion.
         let is_habit = is_batch || self.dialect == Dialect::Minio;
         if is_habit || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
             return Ok(());

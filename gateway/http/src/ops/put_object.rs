@@ -18,7 +18,7 @@ use ringfort_s3::stored_checksums;
 /// How many bytes a form may have besides its file.
 const FIELDS_BYTES_MAX: u64 = 40 * 1024;
 
-/// Stores the body, then makes it the object.
+/// Stores the request's body as the key's current object.
 pub(super) async fn put_object(
     request: &RequestContext,
     bucket: &Bucket,
@@ -28,19 +28,21 @@ pub(super) async fn put_object(
     let options = PutOptions {
         is_body_deferred: expect
             .is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")),
-        // The length of a form's file is only known at its end.
+        // For a form upload, the announced length includes other fields. The file's own length is known only at its end.
         length_slack: match request.verified.payload() {
             PayloadMode::File(_) => FIELDS_BYTES_MAX,
             _ => 0,
         },
         ..put_options(request, bucket)?
     };
+
     let decoder = Box::new(PayloadReader::new(
         &request.verified,
         request.headers(),
         Some(ChecksumAlgorithm::DEFAULT),
     )?);
     let result = request.object(bucket)?.put(options, body, decoder).await?;
+
     let mut response = empty(StatusCode::OK);
     let (receipt, headers) = (&result.receipt, response.headers_mut());
     put_header(headers, ETAG, &ETag::from_text(&receipt.etag).quoted());
@@ -49,7 +51,7 @@ pub(super) async fn put_object(
     Ok(response)
 }
 
-/// What the request says about the new object.
+/// Collects the new object's headers, labels, condition and encryption from the request.
 pub(super) fn put_options(
     request: &RequestContext,
     bucket: &Bucket,

@@ -26,7 +26,8 @@ pub(super) async fn put_bucket_replication(
     let tidied = tidy_replication(request.dialect, document);
     let rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
-    // A rule writes with the remote's key, which may reach the copies of other buckets.
+    // Each new destination needs `iam:PassRole`. A rule writes with the operator's credentials for the remote, which may also
+    // reach the copies of other buckets.
     let before = bucket.settings.replication.clone().unwrap_or_default();
     for destination in rules.changed_destinations(&before) {
         request.require_pass_role(bucket, &format!("remote/{destination}"))?;
@@ -50,18 +51,21 @@ pub(super) async fn receive_replica(
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::invalid_request(message).into());
     }
+
     let seen = request.routed.query.get(SITE_REVISION);
     let is_of_site = request.key.as_ref().is_some_and(|it| it.is_of_peer_site());
     if is_of_site && let Some(Ok(seen)) = seen.map(str::parse::<u64>) {
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
             .map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
-        // A bucket that was promoted all the same must still tell the old leader so.
+        // If the bucket was promoted despite the rollback, let the request through, so that the old leader learns of the
+        // promotion.
         if is_rolled_back && !bucket.accepts_writes() {
             let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";
             return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why).into());
         }
     }
+
     if operation == ReplicaOperation::Role {
         let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;
         let (replicator, asked) = (
@@ -72,11 +76,12 @@ pub(super) async fn receive_replica(
         body.next_bytes().await?;
         return Ok(Response::new(ResponseBody::Full(answer.into())));
     }
+
     let stores = (request.gateway.catalog(), request.gateway.objects());
     let asked = (operation, &request.routed.query);
     let answer = receive(stores, request.object(bucket)?, asked, body);
     let answer = answer.await.inspect_err(|error| {
-        // Once the body is read, the sender has to try again, and must not meet the same stale bucket.
+        // Once the body is read, only the sender can retry. Drop the stale bucket from the cache, so that the retry succeeds.
         if matches!(error, OperationError::BucketChanged) {
             request.gateway.catalog().forget_bucket(&bucket.name);
         }

@@ -13,10 +13,10 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::tier::TierRestore;
 
-/// The class alone does not tell whether the body has moved.
+/// The header that names the tier holding an object's body. The storage class alone does not show whether the body has moved yet.
 const TIER_HEADER: &str = "x-ringfort-tier";
 
-/// Keeps a local copy of a version that lives in a tier, or changes for how long.
+/// Makes a temporary local copy of a version whose body is in a tier, or changes when that copy expires.
 pub(super) async fn restore_object(
     request: &RequestContext,
     bucket: &Bucket,
@@ -34,7 +34,7 @@ pub(super) async fn restore_object(
     Ok(response)
 }
 
-/// The headers of GET and HEAD that say where the body is.
+/// Writes the headers of GET and HEAD that give the body's tier and restore status.
 pub(super) fn write_tier_headers(head: &ObjectHead, now_ms: u64, headers: &mut HeaderMap) {
     if let Some(body) = head.tiered() {
         put_header(headers, TIER_HEADER, &body.tier);

@@ -1,4 +1,4 @@
-//! What ACLs add to a decision: who owns an object, and what its ACL or the bucket's grants the requester.
+//! The role of ACLs in authorization: who owns an object, and what its ACL or the bucket's grants the requester.
 //!
 //! If ACLs or an object's tags matter, a read is authorized once the object is found, against the exact value that is returned.
 //! Other operations that need an object's ACL or tags look them up first.
@@ -18,7 +18,7 @@ use ringfort_types::manifest::ObjectHead;
 use std::borrow::Cow;
 
 impl RequestContext {
-    /// Whether the request is authorized by [`RequestContext::authorize_object`].
+    /// Whether authorization depends on the object's ACL or tags, and so is deferred to [`RequestContext::authorize_object`].
     pub(super) fn is_authorized_by_object(&self, bucket: &Bucket) -> bool {
         match self.routed.operation {
             Operation::GetObject
@@ -58,7 +58,7 @@ impl RequestContext {
         }
     }
 
-    /// Whether a read of this very object is allowed.
+    /// Whether `access` is allowed, given the ACL and tags in `head`.
     pub(super) async fn may_read(
         &self,
         bucket: &Bucket,
@@ -73,7 +73,8 @@ impl RequestContext {
         Ok(self.permit(bucket, access, list, &context).is_ok())
     }
 
-    /// The ACL that applies to an access; `None`: the object that would have it does not exist.
+    /// Returns the ACL that governs an access: the object's or the bucket's. Returns `None` if it is the object's, and the object
+    /// is missing.
     pub(super) async fn acl_for<'a>(
         &self,
         bucket: &'a Bucket,
@@ -93,7 +94,8 @@ impl RequestContext {
         }
     }
 
-    /// A requester who may not list a bucket does not learn which keys are missing.
+    /// Decides whether the requester may learn that an object is missing. That needs either the access itself, or permission to
+    /// list the key.
     pub(super) async fn permit_missing(
         &self,
         bucket: &Bucket,
@@ -102,7 +104,7 @@ impl RequestContext {
     ) -> Result<(), OperationError> {
         let of_owner = AccessList::private(&bucket.owner);
         let permitted = self.permit(bucket, access, &of_owner, context);
-        // The part may exist in an upload.
+        // Permission to list is not enough for GetPart, which may go on to read a part of an open upload.
         if permitted.is_ok() || self.routed.operation == Operation::GetPart {
             return Ok(permitted?);
         }
@@ -119,7 +121,7 @@ impl RequestContext {
         list: &AccessList,
     ) -> Vec<&'static str> {
         let mut names = granted(bucket, list, uses_object_acl(access), self.key.as_deref());
-        // As on AWS, a bucket policy that demands this ACL does not have to allow it separately.
+        // As on AWS, a bucket policy that demands `bucket-owner-full-control` need not also allow `s3:PutObjectAcl`.
         if bucket.policy.is_some() && self.grants_owner_full_control(bucket) {
             names.push("PutObjectAcl");
         }
@@ -127,13 +129,13 @@ impl RequestContext {
     }
 }
 
-/// Whether an object's list decides, rather than the bucket's.
+/// Whether the object's ACL governs this access, rather than the bucket's.
 fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
     let mut names = access
         .permissions
         .iter()
         .map(|permission| permission.name());
-    // A new object has no list yet.
+    // An object that is being created has no ACL yet.
     names.clone().all(|name| name != "PutObject") && names.any(is_by_object)
 }
 

@@ -1,4 +1,4 @@
-//! Reads are judged by the object that they answer.
+//! Tests that a read is authorized against the very object that it returns.
 
 use super::RequestContext;
 use crate::config::GatewayConfig;
@@ -78,7 +78,7 @@ async fn a_read_is_judged_by_the_tags_of_what_it_answers() {
         put(node.catalog(), bucket.clone(), "public").await;
         assert_eq!(found().await.as_deref(), Ok("public"), "{uri}");
         put(node.catalog(), bucket.clone(), "private").await;
-        // It is another object as soon as it was read.
+        // Overwrite the private object with a public one right after the request has read it.
         node.after_read("k", put(node.catalog(), bucket.clone(), "public"));
         assert_eq!(found().await, Err(ErrorCode::AccessDenied), "{uri}");
         assert_eq!(found().await.as_deref(), Ok("public"), "{uri}");

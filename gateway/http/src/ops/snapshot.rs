@@ -1,6 +1,8 @@
-//! Requests to a snapshot's alias. They run as requests to the real bucket, whose value then stands for the snapshot.
+//! Requests to a snapshot's alias, which is a bucket name that addresses the snapshot. They run against the real bucket, with a
+//! `Bucket` value that selects the snapshot.
 //!
-//! Promises: an alias changes nothing, and shows nothing that the requester could not find in the real bucket by listing its versions, and read there by id.
+//! An alias is read-only. It shows only what the requester could also get from the real bucket, by listing versions and reading
+//! them by id.
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 const VERSION_ID: &str = "s3:versionid";
 const READ_ONLY: &str = "Access Denied because this bucket is a snapshot, which is read-only.";
 
-/// Refuses what has no meaning for a snapshot. The answer does not tell whether it exists.
+/// Refuses the operations that a snapshot does not support. The error does not reveal whether the snapshot exists.
 fn check_operation(operation: Operation) -> Result<(), S3Error> {
     match operation {
         Operation::ListParts | Operation::GetPart => Err(ErrorCode::NoSuchUpload.into()),
@@ -33,10 +35,11 @@ fn read_only() -> S3Error {
 }
 
 impl RequestContext {
-    /// The bucket as the alias `name` shows it; `None` if there is no such snapshot.
+    /// Returns the bucket as of the snapshot that the alias `name` addresses, or `None` if there is no such snapshot.
     ///
     /// # Errors
-    /// `AccessDenied` for a write. For a key, and instead of `None`, also for a requester who may not list the bucket's versions.
+    /// `AccessDenied` for a write. A requester who may not list the bucket's versions also gets it when accessing a key, or when
+    /// the snapshot does not exist.
     #[boxed]
     pub(super) async fn find_snapshot<'a>(
         &self,
@@ -51,13 +54,16 @@ impl RequestContext {
         let Some(bucket) = self.find_bucket(&real, is_fresh).await? else {
             return Ok(None);
         };
+
         let (snapshot, mut allowed) = (bucket.at_alias(&alias), Ok(()));
-        // A snapshot's name can be guessed, unlike the id of a version that was withdrawn.
+        // Require permission to list versions. Otherwise a user could read an old version by guessing a snapshot's name, whereas
+        // its version id cannot be guessed.
         if snapshot.is_none() || access.key.is_some() {
             let mut list = self.access_for(Operation::ListObjectVersions, None, None);
             list.listed = access.key.map(ObjectKey::as_str);
             allowed = self.authorize(&bucket, &list).await;
         }
+
         if !is_fresh && (snapshot.is_none() || allowed.is_err()) {
             // The cached bucket may predate the snapshot or a grant.
             return self.find_snapshot((name, alias), access, true).await;
@@ -65,7 +71,7 @@ impl RequestContext {
         allowed.map(|()| snapshot.map(Arc::new))
     }
 
-    /// Tells policies which version a snapshot shows under a key, if they ask.
+    /// Sets the condition key `s3:versionid` to the version that the snapshot shows for `key`, if any policy tests it.
     #[boxed]
     pub(super) async fn add_shown_version(
         &self,
@@ -84,7 +90,7 @@ impl RequestContext {
         Ok(())
     }
 
-    /// The name by which the request addresses its own bucket.
+    /// The bucket name that the request used, which may be the alias of a snapshot.
     pub(super) fn addressed_name<'a>(&'a self, bucket: &'a Bucket) -> &'a BucketName {
         self.routed.bucket.as_ref().unwrap_or(&bucket.name)
     }

@@ -1,8 +1,9 @@
 //! Authorizes requests that name a multipart upload
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html#mpuAndPermissions>).
 //!
-//! Parts and Complete are judged by the ACL, tags, lock, storage class and encryption that the upload began with. The initiator
-//! may list and abort its upload. Neither changes while an upload is open, so the operation need not check again.
+//! For UploadPart and CompleteMultipartUpload, policies see the ACL, tags, lock, storage class and encryption that the upload was
+//! created with. The initiator may list and abort its own upload. Neither those settings nor the initiator can change while an
+//! upload is open, so the operation need not check again.
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
@@ -32,7 +33,7 @@ use ringfort_types::manifest::{Extensions, OpenUpload};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
-/// Older releases keep this extension of an upload without reading it.
+/// The extension that records who started an upload, and how. Older releases preserve it without reading it.
 const INITIATION: Extension<UploadInitiation> = Extension::new(ExtensionTag::optional(40));
 /// The encryption that the initiator named, as opposed to a default.
 const NAMED_ENCRYPTION: Extension<ManagedEncryption> = Extension::new(ExtensionTag::optional(41));
@@ -50,7 +51,7 @@ struct UploadInitiation {
 }
 
 impl UploadInitiation {
-    /// `None`: an older release started the upload.
+    /// Reads the record from an upload. Returns `None` if an older release started the upload.
     fn of(upload: &OpenUpload) -> Option<Self> {
         upload.extensions.get(INITIATION).ok()?
     }
@@ -109,7 +110,7 @@ fn parameters_of(upload: &OpenUpload) -> Parameters {
     }
 }
 
-/// The upload that a request names.
+/// The result of looking up the upload that a request names.
 enum UploadLookup {
     Open(Box<OpenUpload>),
     Ended,
@@ -124,7 +125,8 @@ impl UploadLookup {
                 let named = upload.extensions.get(NAMED_ENCRYPTION).ok().flatten();
                 add_encryption(context, named.as_ref(), has_customer_key(upload));
             }
-            // The request can change nothing. It gets `NoSuchUpload`, or the answer to an earlier try that must not turn into a 403.
+            // Waive the conditions on the new object, because the request cannot change anything. It gets `NoSuchUpload`, or
+            // repeats the result of an earlier try, which must not turn into a 403.
             Self::Ended | Self::Unknown => context.waive(&NEW_OBJECT_KEYS),
         }
     }
@@ -152,6 +154,7 @@ impl RequestContext {
         if permitted.is_ok() || !is_initiators_right {
             return Ok(permitted?);
         }
+
         let key = self.signer()?;
         let withheld = principal_of(key).map_or(&[][..], |it| &it.withheld_from_initiator);
         if access.permissions.iter().any(|it| withheld.contains(it)) {
@@ -160,6 +163,7 @@ impl RequestContext {
         // An initiator who may no longer upload has no rights to the upload either.
         let write = self.access_for(Operation::UploadPart, access.key, None);
         self.permit(bucket, &write, &bucket.sharing.list, &context)?;
+
         let named = match named {
             Some(named) => named,
             None => self.named_upload(bucket).await?,
@@ -168,13 +172,15 @@ impl RequestContext {
             UploadLookup::Open(upload) if upload.initiator == key.owner => {
                 UploadInitiation::of(&upload).is_some_and(|it| it.initiator == identity_digest(key))
             }
-            // Perhaps a retry of the initiator's abort.
+            // This may be the initiator retrying its own abort.
             UploadLookup::Ended => true,
             UploadLookup::Open(_) | UploadLookup::Unknown => {
                 return Err(ErrorCode::AccessDenied.into());
             }
         };
-        // The initiator's account has the permission as if by an ACL. The initiator itself needs only that nothing forbids it.
+
+        // Treat the initiator's account as if an ACL granted it the permission. The initiator itself is allowed unless a policy
+        // forbids it.
         let as_granted = AccessList {
             owner: &bucket.owner,
             granted: access.permissions.iter().map(|it| it.name()).collect(),

@@ -27,6 +27,7 @@ pub(super) async fn upload_part(
     let number = require_number(request)?;
     // The body's format and length are checked before anything is read.
     check_put_size(PayloadReader::new(&request.verified, request.headers(), None)?.length())?;
+
     let object = request.object(bucket)?;
     let upload = object.find_upload(request.upload_id()?).await?;
     let wanted = part_algorithm(&upload);
@@ -36,6 +37,7 @@ pub(super) async fn upload_part(
         Some(wanted),
     )?);
     check_algorithm(&upload, reader.checksums().algorithm())?;
+
     let part = object
         .put_part(
             &upload,
@@ -45,6 +47,7 @@ pub(super) async fn upload_part(
             reader,
         )
         .await?;
+
     let mut response = empty(StatusCode::OK);
     put_header(
         response.headers_mut(),
@@ -64,7 +67,7 @@ pub(super) async fn upload_part(
     Ok(response)
 }
 
-/// `partNumber`, which routing has seen.
+/// Parses the required query parameter `partNumber`.
 pub(super) fn require_number(request: &RequestContext) -> Result<u16, OperationError> {
     Ok(part_number(&request.routed.query)?.ok_or_else(|| {
         S3Error::invalid_argument(

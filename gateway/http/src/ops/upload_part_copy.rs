@@ -29,6 +29,7 @@ pub(super) async fn upload_part_copy(
         .get("x-amz-copy-source-range")
         .map(|value| CopyRange::parse(value.as_bytes()))
         .transpose()?;
+
     let object = request.object(bucket)?;
     let upload = object.find_upload(request.upload_id()?).await?;
     let source = open_source(request, bucket, named).await?;
@@ -39,6 +40,7 @@ pub(super) async fn upload_part_copy(
         }
         None => 0..source.version.head.size,
     };
+
     let part = object
         .copy_part(
             &upload,
@@ -48,6 +50,7 @@ pub(super) async fn upload_part_copy(
             bytes,
         )
         .await?;
+
     let shown = stored_checksums::of_part(&upload, &part.checksums);
     let mut response = xml(copy_part(
         ETag::from_md5(part.md5).as_str(),

@@ -12,7 +12,7 @@ use ringfort_s3::not_found::VERSION_ID;
 use ringfort_s3::versioning::{Versioning, stored_id};
 
 impl RequestContext {
-    /// Refuses an id in another format than ours, unless the bucket was imported.
+    /// Refuses a version id that is not in Ringfort's format, unless the bucket has ids from another store.
     pub(super) fn check_version_id(&self, bucket: &Bucket) -> Result<(), S3Error> {
         match &self.routed.version {
             Some(named @ VersionId::Id(text))
@@ -24,7 +24,7 @@ impl RequestContext {
         }
     }
 
-    /// The object that the request names, if it may read it.
+    /// Finds the object that the request names, and completes any authorization that depends on the object.
     pub(super) async fn find(
         &self,
         bucket: &Bucket,
@@ -35,7 +35,7 @@ impl RequestContext {
         self.authorize_object(bucket, found).await
     }
 
-    /// Names the version in the answer, if the bucket is versioned or the client named it.
+    /// Adds the version id header, if the bucket is versioned or the request named a version.
     pub(super) fn put_found_version(
         &self,
         bucket: &Bucket,
@@ -48,12 +48,12 @@ impl RequestContext {
     }
 }
 
-/// Names a version in an answer.
+/// Adds the version id header to a response.
 pub(super) fn put_version_id(version: &VersionId, headers: &mut HeaderMap) {
     put_header(headers, VERSION_ID, version.as_str());
 }
 
-/// Adds the headers that describe a new object. S3 does not name a null version there.
+/// Adds the headers that describe a new object. As on S3, a null version gets no version id header.
 pub(super) fn put_result_headers(
     request: &RequestContext,
     result: &PutResult,

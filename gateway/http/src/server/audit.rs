@@ -39,7 +39,7 @@ impl PeerText {
         })
     }
 
-    /// The client's address, which is the peer's unless that is a proxy.
+    /// Formats the client's address. Reuses the peer's text, unless the client is behind a proxy.
     pub(super) fn client(&self, address: Option<IpAddr>) -> Cow<'_, str> {
         if address == self.ip {
             return Cow::Borrowed(&self.without_port);
@@ -48,7 +48,7 @@ impl PeerText {
     }
 }
 
-/// What is known about a request when it ends.
+/// The facts about a request that the audit log, metrics and traces need.
 #[derive(Default)]
 pub(super) struct RequestLog {
     pub(super) request_id: String,
@@ -59,7 +59,7 @@ pub(super) struct RequestLog {
     pub(super) path: String,
     /// AWS's name for the operation; empty until it is known.
     pub(super) operation: &'static str,
-    /// Whether it is a request to S3 Control.
+    /// Whether the request is for the S3 Control API.
     pub(super) is_control: bool,
     pub(super) bucket: Option<BucketName>,
     pub(super) key: Option<ObjectKey>,
@@ -68,18 +68,20 @@ pub(super) struct RequestLog {
     pub(super) source: Option<String>,
     /// The ACL in the headers.
     pub(super) acl: Option<String>,
-    /// The key that a wrong or expired signature names. Unknown ids are left out: they may be misplaced secrets.
+    /// The access key id of a wrong or expired signature. Unknown ids are not logged, because they may be secrets in the wrong
+    /// field.
     pub(super) claimed_key_id: Option<String>,
     /// The error code of the answer; empty if there is none.
     pub(super) code: &'static str,
-    /// For an error inside a 200, the status that it would have had on its own.
+    /// The response's status. For an error inside a 200, this is the status that the error would normally have.
     pub(super) status: u16,
     pub(super) signer: Option<Arc<AccessKey>>,
     pub(super) began: Option<Instant>,
-    /// Received and sent so far.
+    /// The body bytes received and sent so far.
     pub(super) bytes: u64,
     pub(super) timeline: Timeline,
-    /// What watches have counted of it already, and in which of the tracer's rounds.
+    /// The totals already reported to live traces while the request was running. `traced_round` is the tracer's round at that
+    /// time.
     pub(super) traced: TraceTotals,
     pub(super) traced_round: Option<u32>,
 }
@@ -131,7 +133,7 @@ impl RequestLog {
         }
     }
 
-    /// Writes the line. `code` is S3's error code, or empty.
+    /// Writes the request's audit line. `code` is S3's error code, or empty.
     pub(super) fn write(&self, status: u16, code: &'static str, received: u64, took: Duration) {
         ringfort_catalog::audit_line!(
             "request", request_id = self.request_id.as_str();

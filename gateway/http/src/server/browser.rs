@@ -1,4 +1,4 @@
-//! Requests that web pages make through a browser: preflights are answered, and each answer says whether the page may read it.
+//! CORS: answers preflight requests, and adds the headers that tell a browser whether a page may read a response.
 
 use super::audit::RequestLog;
 use crate::exchange::{Response, empty};
@@ -26,11 +26,12 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
     let refused = |why| S3Error::with_message(ErrorCode::AccessForbidden, why);
     let name = named_bucket(parts, gateway)?;
     let bucket = match &name {
-        // A preflight asks no storage node, so nothing would confirm the cached bucket.
+        // Bypass the cache. A preflight contacts no storage node, so nothing else would notice a stale bucket.
         Some(name) => bucket_with_rules(gateway, name, true).await,
         None => Ok(None),
     };
     let bucket = bucket.map_err(|error| refusal(&error.into()))?;
+
     let mut answer = empty(StatusCode::OK);
     let headers = answer.headers_mut();
     match bucket.as_ref().and_then(|it| it.settings.cors.as_ref()) {
@@ -50,7 +51,7 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
     Ok(answer)
 }
 
-/// The bucket whose CORS rules apply to a name. A snapshot has those of its bucket.
+/// Looks up the bucket whose CORS rules apply to `name`. A snapshot's alias uses the rules of its real bucket.
 #[boxed]
 async fn bucket_with_rules(
     gateway: &Gateway,
@@ -64,13 +65,13 @@ async fn bucket_with_rules(
     }
 }
 
-/// Whether the gateway's own setting admits the page. It counts only where no bucket's rules do.
+/// Whether the gateway's `cors_origins` setting allows the request's origin. It applies only if the bucket has no CORS rules.
 fn is_allowed_by_default(gateway: &Gateway, asked: &CorsRequest) -> bool {
     let mut patterns = gateway.config().cors_origins.iter();
     patterns.any(|pattern| matches_wildcards(pattern, asked.origin()))
 }
 
-/// The bucket that a request addresses, whatever it asks for.
+/// Returns the name of the bucket that a request addresses, without routing the request.
 pub(super) fn named_bucket(
     parts: &Parts,
     gateway: &Gateway,
@@ -83,16 +84,16 @@ pub(super) fn named_bucket(
     website_bucket(host.unwrap_or_default(), &config.base_domains).map(Some)
 }
 
-/// A request whose answer may reach a web page or a cache.
+/// The parts of a request that are needed to add CORS headers to its response.
 pub(super) struct CorsContext {
-    /// What a cross-origin request names, even if it is refused before routing.
+    /// The bucket that a cross-origin request names. It is known even if the request is refused before routing.
     bucket: Option<BucketName>,
-    /// `None`: it is not a cross-origin request.
+    /// The CORS details of the request, or `None` if it is not cross-origin.
     asked: Option<CorsRequest>,
 }
 
 impl CorsContext {
-    /// `None` if the answer needs no CORS headers.
+    /// Captures the CORS details of a request. Returns `None` if its response needs no CORS headers.
     pub(super) fn of(parts: &Parts, gateway: &Gateway) -> Option<Self> {
         let asked = CorsRequest::of(&parts.method, &parts.headers);
         let may_be_kept = [Method::GET, Method::HEAD].contains(&parts.method);
@@ -104,14 +105,15 @@ impl CorsContext {
         Some(Self { bucket, asked })
     }
 
-    /// Adds the headers that the bucket's CORS rules call for, or else the gateway's; to errors too.
+    /// Adds CORS headers to a response or an error, according to the bucket's rules or else the gateway's setting.
     pub(super) async fn finish(self, gateway: &Gateway, log: &RequestLog, answer: &mut Response) {
         let catalog = gateway.catalog();
         let name = self.bucket.as_ref().or(log.bucket.as_ref());
         let found = match (name, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
             (Some(name), None, ..400) => match catalog.remembered_behind(name) {
-                // A change to the bucket has just dropped it. Without `Vary`, a cache would give this answer to web pages too.
+                // A change has just evicted the bucket from our cache, so load it. If it has CORS rules, the response needs
+                // `Vary`, or an HTTP cache would serve it to cross-origin requests too.
                 None => bucket_with_rules(gateway, name, false).await,
                 cached => Ok(cached),
             },
@@ -120,6 +122,7 @@ impl CorsContext {
             (Some(name), _, 400 | 403) => bucket_with_rules(gateway, name, true).await,
             (Some(name), _, _) => bucket_with_rules(gateway, name, false).await,
         };
+
         let bucket = match found {
             Ok(bucket) => bucket,
             Err(CatalogError::Busy) => return,
@@ -129,6 +132,7 @@ impl CorsContext {
                 return;
             }
         };
+
         let cors = bucket.as_ref().and_then(|it| it.settings.cors.as_ref());
         let headers = answer.headers_mut();
         match (cors, &self.asked) {

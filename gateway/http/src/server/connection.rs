@@ -20,7 +20,8 @@ use tokio::sync::watch;
 
 /// How much to read and discard from a client that is still sending after its answer is complete.
 const LINGER_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How long that client has to read the answer. Closing sends a reset, which may destroy it.
+/// How long a client that is still sending gets to read its response. Closing then sends a TCP reset, which may discard the
+/// response.
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(5);
 
 /// A listener's client: its address and its connection's slot.
@@ -56,7 +57,7 @@ pub(super) async fn serve<S>(
     }
 }
 
-/// The key of a request from [`Gateway::connect_as`].
+/// The access key for the requests on a connection from [`Gateway::connect_as`].
 #[derive(Clone)]
 pub(super) struct DelegatedKey(pub(super) Arc<AccessKey>);
 
@@ -66,7 +67,7 @@ impl Gateway {
     pub fn connect_as(self: Arc<Self>, peer: Peer, key: Arc<AccessKey>) -> DuplexStream {
         let (client, server) = tokio::io::duplex(256 * 1024);
         tokio::spawn(async move {
-            // The client ends the connection.
+            // This shutdown signal never fires, because the client closes the connection.
             let (_open, shutdown) = watch::channel(false);
             serve_http(self, server, peer, None, Some(key), shutdown).await;
         });
@@ -74,7 +75,8 @@ impl Gateway {
     }
 }
 
-/// The most that hyper buffers each way. Large buffers save system calls, but only the first connections can afford them.
+/// Returns the most that hyper may buffer in each direction. Large buffers save system calls, but take too much memory when many
+/// connections are open.
 fn buffer_bytes(open_connections: usize) -> usize {
     match open_connections {
         ..=32 => 512 << 10,
@@ -105,6 +107,7 @@ async fn serve_http<S>(
     let interim = InterimResponses::default();
     let stream = InterimStream::new(stream, interim.clone());
     let guard = GuardedStream::new(stream, Arc::clone(&state), timeouts, load);
+
     let service_gateway = Arc::clone(&gateway);
     let peer_text = Arc::new(PeerText::of(peer.address));
     let service = service_fn(
@@ -124,6 +127,7 @@ async fn serve_http<S>(
             }
         },
     );
+
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         // A client may close its side after its last request and still wait for the answers. If it is really gone, writes to it
@@ -134,10 +138,11 @@ async fn serve_http<S>(
         .max_headers(super::framing::HEADERS_MAX + 10)
         .max_buf_size(buffer_bytes)
         .serve_connection(TokioIo::new(guard), service);
+
     let mut is_draining = false;
     let ended = loop {
         tokio::select! {
-            // Run it to completion, including its shutdown: only that waits until hyper has flushed the last answer.
+            // Poll the connection to its end, even during shutdown. Only that ensures that hyper flushes the last response.
             ended = &mut connection => break ended,
             _ = shutdown.wait_for(|is_over| *is_over), if !is_draining => {
                 is_draining = true;
@@ -145,6 +150,7 @@ async fn serve_http<S>(
             }
         }
     };
+
     if let Err(error) = &ended {
         tracing::debug!(%error, "a connection ended early");
     }
@@ -164,7 +170,8 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, is_sending: boo
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
             left = left.saturating_sub(count);
             if left == 0 {
-                // nginx looks for an answer once it can send no more. It would take a reset for a failed gateway.
+                // Stop reading, but stay connected until the timeout. nginx reads the response once it can send no more, and
+                // would take a reset for a failed gateway.
                 std::future::pending::<()>().await;
             }
         }

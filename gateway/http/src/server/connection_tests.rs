@@ -1,6 +1,7 @@
-//! A whole connection, hyper included, over a stream in memory: what is answered, and what ends it. The cluster behind
-//! never forms, so requests are refused for what can be judged without it: nobody may use an unsupported operation without
-//! a signature. Where silence is judged, the limits are short, and the test waits for the verdict alone.
+//! Tests of a whole connection, including hyper, over an in-memory stream: what it answers, and when it closes.
+//!
+//! There is no cluster behind the gateway. So the tests use requests that are refused without one, such as an unsigned call of an
+//! unsupported operation. Tests of timeouts use short limits, and check only the result and not its timing.
 
 use super::*;
 use crate::config::GatewayConfig;
@@ -53,7 +54,7 @@ impl Client {
         Self::connect_through(4 * 1024 * 1024, config)
     }
 
-    /// Through a pipe that holds so many bytes each way.
+    /// Connects through a pipe that buffers `bytes` bytes in each direction.
     fn connect_through(bytes: usize, config: GatewayConfig) -> Self {
         let gateway = gateway(config);
         let (stream, server) = tokio::io::duplex(bytes);
@@ -66,7 +67,7 @@ impl Client {
         self.stream.write_all(bytes).await.unwrap();
     }
 
-    /// One answer: its head in lower case, and its body.
+    /// Reads one response, and returns its head in lower case and its body.
     async fn answer(&mut self) -> (String, String) {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
@@ -82,7 +83,7 @@ impl Client {
         (head, String::from_utf8(body).unwrap())
     }
 
-    /// Everything until the connection is closed.
+    /// Reads everything until the connection is closed.
     async fn rest(&mut self) -> String {
         let mut rest = Vec::new();
         self.stream.read_to_end(&mut rest).await.unwrap();
@@ -134,6 +135,7 @@ async fn an_anonymous_request_is_denied_with_a_document_and_the_connection_stays
         body.contains(&format!("<RequestId>{id}</RequestId>")),
         "{body}"
     );
+
     client
         .send(b"HEAD /bucket/key?torrent HTTP/1.1\r\nHost: h\r\n\r\n")
         .await;
@@ -142,6 +144,7 @@ async fn an_anonymous_request_is_denied_with_a_document_and_the_connection_stays
         head.starts_with("http/1.1 403") && body.is_empty(),
         "{head}"
     );
+
     client.send(READY).await;
     assert!(client.answer().await.0.starts_with("http/1.1 200"));
 }
@@ -176,6 +179,7 @@ async fn rows_164_to_168_a_refused_head_is_answered_in_xml_and_ends_the_connecti
         client.send(READY).await;
         client.send(head.as_bytes()).await;
         client.send(READY).await;
+
         assert!(
             client.answer().await.0.starts_with("http/1.1 200"),
             "the good request before it is served"
@@ -217,7 +221,8 @@ async fn rows_103_and_171_a_long_head_is_refused_with_its_own_code() {
     }
 }
 
-/// The connection ends with such an answer, for what is left of the body cannot be told from a next request.
+/// The connection closes after this response, because the unread body could be mistaken for the next request. The response must
+/// still arrive in full.
 #[tokio::test]
 async fn an_answer_is_whole_where_the_body_before_it_was_not_read_and_the_client_is_slow() {
     let mut client = Client::connect_through(64, GatewayConfig::default());
@@ -308,7 +313,7 @@ async fn an_idle_connection_is_closed_without_a_word() {
     assert_eq!(client.rest().await, "");
 }
 
-/// Connections that say nothing, and such that stay behind an unsigned request, once kept every other client out.
+/// Connections that send nothing, or sit idle after an unsigned request, must not use up all slots and lock other clients out.
 #[tokio::test]
 async fn strangers_keep_no_health_check_out() {
     let forever = Duration::from_secs(24 * 3600);
@@ -322,6 +327,7 @@ async fn strangers_keep_no_health_check_out() {
     let address = listener.local_addr().unwrap();
     let (_shutdown, until) = watch::channel(false);
     tokio::spawn(gateway.serve(listener, None, until));
+
     let mut strangers = Vec::new();
     for number in 0..20 {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -331,6 +337,7 @@ async fn strangers_keep_no_health_check_out() {
         }
         strangers.push(stream);
     }
+
     let mut check = TcpStream::connect(address).await.unwrap();
     check.write_all(READY).await.unwrap();
     let mut answer = [0; 12];

@@ -1,4 +1,4 @@
-//! Shows the way to the console to someone who opens the S3 port in a browser.
+//! Directs someone who opens the S3 port in a browser to the web console.
 
 use crate::exchange::{Response, empty};
 use http::header::{ACCEPT, CACHE_CONTROL, HOST, HeaderName, HeaderValue, LOCATION, USER_AGENT};
@@ -9,7 +9,8 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::origin::{Origin, is_forwarded};
 use std::net::{IpAddr, SocketAddr};
 
-/// Whether a browser wants to show the page. Java's HTTP client also accepts HTML, and an SDK in a page also says `Mozilla`.
+/// Whether a person has opened this URL in a browser. Neither header is enough alone: Java's HTTP client also accepts HTML, and
+/// an SDK running in a web page also sends `Mozilla`.
 pub(super) fn is_visit(parts: &Parts) -> bool {
     parts.uri.query().is_none()
         && text(&parts.headers, &ACCEPT).contains("text/html")

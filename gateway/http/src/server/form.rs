@@ -48,17 +48,20 @@ pub(super) async fn post_object(
             "Only one auth mechanism allowed; a form is signed by its fields",
         ));
     }
+
     let length = body_length(&parts.headers, false);
     let place = gateway.admit_unverified()?;
     let read = incoming.form(&boundary).await;
     drop(place);
-    // minio-go sends its fan-out without a length, and should learn the real reason.
+    // Check the form before reporting a missing length. minio-go's unsupported fan-out upload has no length, and should get the
+    // error that names the real problem.
     if let Ok((form, _)) = &read {
         check_form(form)?;
     }
     let (length, (form, incoming)) = (length?, read?);
     let key = form.key()?;
     audit.key = Some(key.clone());
+
     let (verified, allowed, access_key) = match FormAuth::read(|name| form.get(name))? {
         // The bucket's owner decides whether anonymous uploads are allowed.
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
@@ -76,6 +79,7 @@ pub(super) async fn post_object(
         }
     };
     let verified = with_size(verified, allowed, length, incoming.received())?;
+
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let sent = with_query_headers(&parts.headers, &query)?;
     let headers = form.headers(sent.as_ref().unwrap_or(&parts.headers))?;
@@ -90,6 +94,7 @@ pub(super) async fn post_object(
         &path,
     );
     parts.headers = headers;
+
     let routed = RoutedRequest {
         operation: Operation::PutObject,
         bucket: Some(bucket.clone()),
@@ -104,7 +109,8 @@ pub(super) async fn post_object(
     };
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
-    // Boxed: this future contains those of all operations.
+
+    // Box this future, because it contains those of all operations.
     let stored = Box::pin(ops::run(Box::new(call), incoming)).await?;
     Ok(form_response(
         &form,
@@ -135,7 +141,7 @@ fn with_size(
     }))
 }
 
-/// The answer to the browser once the file is stored.
+/// Builds the response to a successful form upload, as the form's fields request it.
 fn form_response(
     form: &PostForm,
     address: &str,
@@ -153,6 +159,7 @@ fn form_response(
         )
     };
     let etag = text(stored.headers()).unwrap_or_default();
+
     let (status, location) = match form.success(bucket, key, &etag) {
         SuccessAction::Redirect(to) => (StatusCode::SEE_OTHER, to),
         SuccessAction::Empty(200) => (StatusCode::OK, address.to_owned()),
@@ -165,6 +172,7 @@ fn form_response(
             (StatusCode::CREATED, address.to_owned())
         }
     };
+
     *stored.status_mut() = status;
     if let Ok(location) = HeaderValue::from_str(&location) {
         stored.headers_mut().insert(LOCATION, location);

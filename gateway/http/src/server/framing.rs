@@ -12,18 +12,18 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::query::URI_BYTES_MAX;
 use std::sync::LazyLock;
 
-/// The raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a little higher, to
-/// allow for whitespace.
+/// The size limit for the raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a
+/// little higher, to allow for whitespace.
 const SECTION_BYTES_MAX: usize = 10 * 1024;
-/// The request line: method, URI and version.
+/// The size limit for the request line: method, URI and version.
 const LINE_BYTES_MAX: usize = URI_BYTES_MAX + 32;
-/// A whole head.
+/// The size limit for a whole request head.
 const HEAD_BYTES_MAX: usize = LINE_BYTES_MAX + 1 + SECTION_BYTES_MAX;
-/// Header lines.
+/// The most header lines in a request.
 pub(super) const HEADERS_MAX: usize = 250;
-/// Trailer section of a chunked body.
+/// The size limit for the trailers of a chunked body.
 const TRAILER_BYTES_MAX: usize = 8 * 1024;
-/// The line before a chunk: 15 digits and a line end.
+/// The size limit for the line before a chunk: 15 digits and a line ending.
 const CHUNK_LINE_BYTES_MAX: usize = 17;
 
 /// Finds the empty line that ends a head.
@@ -52,7 +52,7 @@ enum ChunkState {
 /// Why the connection cannot continue.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FramingError {
-    /// A request is refused: this is its answer, and the connection's last.
+    /// A request's head is refused. The client gets this error, and then the connection closes.
     Head {
         error: S3Error,
         is_head_request: bool,
@@ -61,7 +61,7 @@ pub(super) enum FramingError {
     Body(&'static str),
 }
 
-/// The state of one connection's incoming half.
+/// Checks the HTTP framing of the bytes that arrive on one connection.
 #[derive(Debug)]
 pub(super) struct FramingValidator {
     next: FramingState,
@@ -102,7 +102,7 @@ impl FramingValidator {
         }
     }
 
-    /// Notes bytes of such a body that did not come through [`FramingValidator::push`].
+    /// Accounts for bytes of a fixed-length body that bypassed [`FramingValidator::push`].
     pub(super) fn pass(&mut self, bytes: u64) {
         if let FramingState::Body(left) = self.next {
             let left = left.saturating_sub(bytes);
@@ -148,7 +148,7 @@ impl FramingValidator {
 
     fn push_head(&mut self, input: &mut &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
         let before = self.pending.len();
-        // Enough to validate any head; the rest is checked after this head has been forwarded.
+        // Take just enough input for the largest allowed head. The rest is checked after this head has been forwarded.
         let taken = input.len().min((HEAD_BYTES_MAX + 1).saturating_sub(before));
         self.pending.extend_from_slice(&input[..taken]);
         // Old clients send empty lines before the request line (RFC 9112, 2.2).
@@ -157,6 +157,7 @@ impl FramingValidator {
             self.pending.advance(2);
             dropped += 2;
         }
+
         let start = if dropped > 0 {
             0
         } else {
@@ -169,6 +170,7 @@ impl FramingValidator {
             Some(end) => check_head(&self.pending[..end]).map(|next| Some((end, next))),
             None => check_partial(&self.pending).map(|()| None),
         };
+
         match checked {
             Err(error) => {
                 let is_head_request = self.refuse();
@@ -244,7 +246,7 @@ impl FramingValidator {
         Ok(())
     }
 
-    /// The next line without its ending. It is forwarded to `out` once it is complete.
+    /// Returns the next line without its ending, or `None` if it is incomplete. A complete line is also forwarded to `out`.
     fn line(
         &mut self,
         input: &mut &[u8],
@@ -261,6 +263,7 @@ impl FramingValidator {
         if end.is_none() {
             return Ok(None);
         }
+
         let line = self.pending.split().freeze();
         let content = line
             .strip_suffix(b"\r\n")
@@ -311,7 +314,7 @@ fn check_partial(head: &[u8]) -> Result<(), S3Error> {
     if head.len() - line_end > SECTION_BYTES_MAX {
         return Err(section_too_large());
     }
-    // Refuse at once: a client that ends its lines this way would wait forever for an answer.
+    // Refuse a bare line feed at once. Such a client never sends the CRLF pair that ends a head, and would wait forever.
     match memchr::memchr_iter(b'\n', head).any(|at| at == 0 || head[at - 1] != b'\r') {
         true => Err(bad_request(
             "A line of the request ends in a bare line feed.",
@@ -326,6 +329,7 @@ fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     let head = head.strip_suffix(b"\r\n\r\n").unwrap_or(head);
     let mut lines = Lines(head);
     let (is_1_1, authority) = check_request_line(lines.next().unwrap_or_default())?;
+
     let mut framing = BodyFraming::default();
     let (mut hosts, mut host) = (0_usize, &b""[..]);
     for (count, line) in lines.enumerate() {
@@ -342,6 +346,7 @@ fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
             framing.add_coding(value, is_1_1)?;
         }
     }
+
     if hosts > 1 || (hosts == 0 && is_1_1) {
         return Err(bad_request("A request must have exactly one Host header."));
     }
@@ -352,7 +357,7 @@ fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     framing.next()
 }
 
-/// The lines of a head in which every line feed follows a carriage return.
+/// Iterates over the lines of a head that is known to have no bare line feeds.
 struct Lines<'a>(&'a [u8]);
 
 impl<'a> Iterator for Lines<'a> {
@@ -371,7 +376,8 @@ impl<'a> Iterator for Lines<'a> {
     }
 }
 
-/// Returns whether the version is 1.1, and the host of an absolute-form URI, as forward proxies send (RFC 9112, 3.2.2).
+/// Checks the request line. Returns whether the version is 1.1, and the host if the URI is in absolute form, as forward proxies
+/// send it (RFC 9112, 3.2.2).
 fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
     let malformed = || bad_request("The request line is malformed.");
     let text = std::str::from_utf8(line).map_err(|_| S3Error::new(ErrorCode::InvalidURI))?;
@@ -380,6 +386,7 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
     if method.is_empty() || !method.bytes().all(is_token) {
         return Err(malformed());
     }
+
     let is_1_1 = match version {
         "HTTP/1.1" => true,
         "HTTP/1.0" => false,
@@ -390,11 +397,12 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
             .with_extra("Method", method)
             .with_header(ALLOW, "GET, HEAD, PUT, POST, DELETE"));
     }
+
     let absolute = uri
         .strip_prefix("http://")
         .and_then(|rest| Some(rest.split_at(rest.find('/')?)));
     let (authority, path) = absolute.map_or((None, uri), |(host, path)| (Some(host), path));
-    // This is not a proxy: every URL is taken to mean this server. A fragment would be dropped silently.
+    // This server is not a proxy, so the URI must give a path on it. Refuse fragments, which the parser would silently drop.
     let is_path =
         path.starts_with('/') && uri.bytes().all(|b| (0x21..=0x7e).contains(&b) && b != b'#');
     if !is_path || uri.parse::<http::Uri>().is_err() {
@@ -403,16 +411,16 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
     Ok((is_1_1, authority))
 }
 
-/// Name and trimmed value.
+/// Checks a header line, and returns its name and its trimmed value.
 fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     let malformed = || bad_request("A header line is malformed.");
     let colon = memchr::memchr(b':', line).ok_or_else(malformed)?;
     let (name, value) = (&line[..colon], &line[colon + 1..]);
-    // Leading whitespace is a folded line, and whitespace before the colon an old way to hide a header. Neither is a token.
+    // This also refuses whitespace around the name. Before it, that is a folded line; after it, an old trick to hide a header.
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());
     }
-    // Without an early exit, many bytes are checked at once.
+    // Avoid short-circuiting, so that the compiler can vectorise this check.
     let is_control = |byte: u8| (byte < b' ') & (byte != b'\t') | (byte == 0x7f);
     if value
         .iter()

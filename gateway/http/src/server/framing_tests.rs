@@ -1,4 +1,4 @@
-//! The framing's table of good and hostile requests, whole and byte by byte.
+//! Tests the framing checks with valid and hostile requests, each fed whole and byte by byte.
 
 use super::*;
 use proptest::prelude::*;
@@ -14,7 +14,7 @@ fn run(pieces: &[&[u8]]) -> (Vec<u8>, Result<(), FramingError>, FramingValidator
     (out.to_vec(), Ok(()), framing)
 }
 
-/// The code with which the request is refused, the same whole and byte by byte.
+/// Returns the code with which the request is refused. Asserts that feeding it byte by byte gives the same result.
 fn refused(request: &[u8]) -> Option<ErrorCode> {
     let code = |result| match result {
         Err(FramingError::Head { error, .. }) => Some(error.code),
@@ -170,7 +170,7 @@ fn row_169_other_uris_than_paths_are_refused() {
     }
 }
 
-/// A listing that a forward proxy passes on comes so.
+/// Forward proxies pass requests on with an absolute URI.
 #[test]
 fn an_absolute_uri_is_taken_where_it_names_the_host() {
     let with = |uri: &str| format!("GET {uri} HTTP/1.1\r\nHost: S3.lan:9000\r\n\r\n");
@@ -282,7 +282,7 @@ proptest! {
     }
 }
 
-/// What is passed on must not depend on how the network cuts the bytes.
+/// The forwarded bytes must not depend on how the network splits the input.
 #[test]
 fn fuzz_http_framing() {
     let examples = [

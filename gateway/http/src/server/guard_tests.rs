@@ -1,5 +1,4 @@
-//! Silence on a connection, under a clock that stands still until all wait for it: what ends a connection, and what does
-//! not.
+//! Tests which kinds of silence close a connection, with tokio's paused clock.
 
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
@@ -40,7 +39,7 @@ impl Connection {
         }
     }
 
-    /// The client sends a request, and the library reads it.
+    /// Sends a request as the client, and reads it through the guard as hyper would.
     async fn request(&mut self) {
         self.client.write_all(REQUEST).await.unwrap();
         let mut read = vec![0; REQUEST.len()];
@@ -48,14 +47,14 @@ impl Connection {
         assert_eq!(read, REQUEST);
     }
 
-    /// How long the connection is kept for a client that says nothing.
+    /// Returns how long the connection stays open while the client sends nothing.
     async fn silence(&mut self) -> Duration {
         let began = Instant::now();
         assert_eq!(self.guard.read(&mut [0; 1024]).await.unwrap(), 0);
         began.elapsed()
     }
 
-    /// Writes more than the client takes; how long until the connection is given up.
+    /// Writes more than the client reads, and returns how long it takes until the write times out.
     async fn stall(&mut self) -> Duration {
         let began = Instant::now();
         let error = self.guard.write_all(&[0; 4096]).await.unwrap_err();
@@ -64,7 +63,7 @@ impl Connection {
     }
 }
 
-/// Virtual time passes in steps of a timer's grain.
+/// Asserts a duration with some tolerance, because timers round up even with a paused clock.
 #[track_caller]
 fn check_about(took: Duration, expected: Duration) {
     assert!(
@@ -107,7 +106,7 @@ async fn a_connection_is_idle_from_the_end_of_its_last_answer_on() {
         let mut connection = Connection::new();
         connection.request().await;
         let under_way = connection.state.mark();
-        // Nobody reads meanwhile, as the library does not.
+        // Do not read meanwhile, just as hyper does not read while it responds.
         tokio::time::sleep(answer_takes).await;
         drop(under_way);
         check_about(connection.silence().await, TIMEOUTS.idle);

@@ -1,7 +1,7 @@
 //! Spells response headers as AWS does, because some clients compare their names byte for byte.
 //!
-//! hyper writes lower case, unless a response carries the spellings of a message that hyper has parsed. It offers no other way to
-//! supply them, so each thread has it parse a request with the names.
+//! hyper writes names in lower case, unless a response carries the original spellings from a message that hyper has parsed. There
+//! is no other way to supply spellings, so each thread has hyper parse a sample request that contains the names.
 
 use futures_util::FutureExt as _;
 use http::{Extensions, HeaderName, Request, Response, header};
@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use std::cell::Cell;
 use std::convert::Infallible;
 
-/// All other names are in lower case. A name appears as often as a response may have it.
+/// A request with every header name that AWS does not write in lower case. A name must appear as often as a response may have it.
 const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
     Accept-Ranges:\r\n\
     Access-Control-Allow-Credentials:\r\n\
@@ -41,7 +41,7 @@ const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
     Vary:\r\n\
     \r\n";
 
-/// Most responses have no other names from the sample. They include those that hyper may add.
+/// The names from `SAMPLE` that suffice for most responses, including those that hyper may add.
 #[rustfmt::skip]
 static USUAL: [HeaderName; 9] = [
     header::CONTENT_LENGTH, header::CONTENT_TYPE, header::ETAG, header::LAST_MODIFIED, header::ACCEPT_RANGES, header::SERVER,
@@ -49,7 +49,8 @@ static USUAL: [HeaderName; 9] = [
 ];
 
 thread_local! {
-    // Each response needs a clone, which counts a reference for every name. Threads would contend for a shared count.
+    // The spellings are per thread because each response clones them, which updates a reference count for every name. Threads
+    // would contend for shared counts.
     static SPELLINGS: [Extensions; 2] = [false, true].map(parse_sample);
 }
 

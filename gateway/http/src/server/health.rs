@@ -8,8 +8,8 @@ use crate::state::Gateway;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// The answer to a health check; `None` for all other requests, including website visits. A request with credentials or a query
-/// is an S3 request: a bucket may be called `health` or `minio`.
+/// Answers a health check. Returns `None` for all other requests, including website visits. A request with credentials or a query
+/// is an S3 request, because a bucket may be called `health` or `minio`.
 pub(super) async fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, ResponseBody)> {
     if ![Method::GET, Method::HEAD].contains(&parts.method)
         || gateway.config().is_website
@@ -33,10 +33,11 @@ fn minio_health(
     parts: &Parts,
     check: &str,
 ) -> Option<(StatusCode, ResponseBody)> {
-    // On a bucket's own host, the whole path is a key.
+    // In a virtual-hosted request, the whole path is an object key.
     if matches!(named_bucket(parts, gateway), Ok(Some(bucket)) if bucket.as_str() != "minio") {
         return None;
     }
+
     match (check, parts.uri.query().unwrap_or_default()) {
         ("live", "") => Some((StatusCode::OK, text("alive"))),
         ("ready", "") => Some(ready(gateway)),
@@ -59,7 +60,7 @@ fn minio_health(
 
 /// Whether this gateway should get traffic, and if not, why.
 pub(super) fn ready(gateway: &Gateway) -> (StatusCode, ResponseBody) {
-    // The key store's own words are only for the admin port.
+    // Do not reveal the key store's error message here. Only the admin port shows it.
     let lacks_key = gateway.catalog().kms().master_key_error().is_some();
     match gateway.takes_traffic() {
         (true, reason) => (StatusCode::OK, text(&reason)),

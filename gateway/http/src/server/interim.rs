@@ -1,8 +1,8 @@
 //! Keeps a client waiting while its upload crosses a slow link to the nodes, by repeating `100 Continue`.
 //!
-//! The gateway takes a part of 8 MiB at once, and botocore (boto3, the aws CLI) then gives up after 60 s of silence. Its retry would
-//! only add to the queue. RFC 9110, 15.2, allows any number of interim responses, but some clients limit them, so only botocore gets
-//! them. hyper cannot send them, so they are written below it.
+//! The gateway buffers a part of 8 MiB at once, and botocore (boto3, the aws CLI) then gives up after 60 s of silence. Its retry
+//! would only add to the queue. RFC 9110, 15.2, allows any number of interim responses, but some clients limit them, so only
+//! botocore gets them. hyper cannot send them, so they are written directly to the underlying stream.
 
 use http::header::{EXPECT, USER_AGENT};
 use http::{Request, Version};
@@ -24,7 +24,8 @@ pub(super) struct InterimResponses {
 }
 
 impl InterimResponses {
-    /// `None` if the request gets no interim responses. A proxy that cannot pass them on does not pass on `Expect` either.
+    /// Returns a handle if the request should get interim responses: it comes from botocore, and has an `Expect` header. A proxy
+    /// that cannot forward interim responses does not forward that header either.
     pub(super) fn of<B>(&self, request: &Request<B>) -> Option<Self> {
         request.headers().get(EXPECT)?;
         let agent = request.headers().get(USER_AGENT)?.to_str().ok()?;
@@ -32,7 +33,8 @@ impl InterimResponses {
         (is_botocore && request.version() == Version::HTTP_11).then(|| self.clone())
     }
 
-    /// Sends them until the final response is ready. It must run in the connection's task, which flushes whenever it wakes.
+    /// Sends interim responses until `response` is ready. This must run in the connection's task, which flushes whenever it
+    /// wakes.
     pub(super) async fn until<T>(self, response: impl Future<Output = T>) -> T {
         let mut response = pin!(response);
         loop {
@@ -45,7 +47,8 @@ impl InterimResponses {
     }
 }
 
-/// Inserts an interim response at a flush. hyper flushes only when it has written all that it has.
+/// A stream that inserts an interim response when hyper flushes. hyper has written all its pending bytes by then, so the two
+/// never mix.
 pub(super) struct InterimStream<S> {
     stream: S,
     interim: InterimResponses,

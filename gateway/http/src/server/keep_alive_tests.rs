@@ -1,4 +1,4 @@
-//! What a client reads of an answer whose document is still being made.
+//! Tests what a client receives while the document of its response is still being produced.
 
 use super::guard::ConnectionState;
 use super::outgoing::OutgoingBody;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::sleep;
 
-/// What a client reads, head and body, of a document that takes 12 seconds.
+/// Returns the raw response, head and body, for a document that takes 12 seconds to produce.
 async fn answer(version: &str, document: Option<String>) -> String {
     let (mut client, server) = tokio::io::duplex(64 * 1024);
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
@@ -38,6 +38,7 @@ async fn answer(version: &str, document: Option<String>) -> String {
     let serving = http1::Builder::new().serve_connection(TokioIo::new(server), service);
     // An answer that breaks off ends the connection with an error.
     tokio::spawn(async move { drop(serving.await) });
+
     let request = format!("PUT /b/k {version}\r\nhost: h\r\nconnection: keep-alive\r\n\r\n");
     client.write_all(request.as_bytes()).await.unwrap();
     let mut read = Vec::new();
@@ -70,7 +71,7 @@ async fn white_space_stands_between_the_declaration_and_the_document() {
     }
 }
 
-/// Such a client (nginx is one by default) reads until the end of the connection.
+/// An HTTP/1.0 client, which nginx is by default, reads until the connection closes.
 #[tokio::test(start_paused = true)]
 async fn a_client_of_http_1_0_gets_it_without_chunks_and_then_the_end() {
     let document = copy_object("e", 0, &Default::default());

@@ -15,7 +15,8 @@ use ringfort_s3::sigv4::{self, Service};
 use ringfort_wire::task::boxed;
 use sha2::{Digest as _, Sha256};
 
-/// The call that a request makes, or why there is no such call; `None` for S3 requests, even to a bucket named `minio`.
+/// Routes a request to MinIO's admin API, with an error for an unsupported call. Returns `None` for S3 requests, even to a bucket
+/// named `minio`.
 pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminError>> {
     let path = parts.uri.path().strip_prefix("/minio/")?;
     let has = |name, part: &str| {
@@ -32,15 +33,16 @@ pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminE
         return None;
     }
     let route = Route::find(&parts.method, path);
-    // Admin clients sign without a region, which no S3 client may. Python's can be given one, and has its S3 client's name.
-    // `Dialect::of` would not do: it also covers MinIO's other S3 clients, to which these paths are objects.
+    // Admin clients sign without a region, which no S3 client may do. MinIO's Python admin client can be given a region, and has
+    // the same user agent as its S3 client, so it counts only on known routes. `Dialect::of` is no help here: it also matches
+    // MinIO's other S3 clients, for which these paths are objects.
     let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
         || has(USER_AGENT, "madmin-go/")
         || has(USER_AGENT, "minio-py/") && route.is_ok();
     is_admin.then_some(route)
 }
 
-/// Answers such a request.
+/// Answers a request to MinIO's admin API.
 #[boxed]
 pub(super) async fn answer(
     gateway: &Gateway,
@@ -50,12 +52,13 @@ pub(super) async fn answer(
     incoming: RequestBody,
     audit: &mut RequestLog,
 ) -> Response {
-    // For traces, metrics and exports, MinIO's Go client discards the body of any error, and keeps only the status line.
+    // Put the message into the status line too. For traces, metrics and exports, MinIO's Go client discards the body of an error.
     let hint = route.as_ref().err().map(|error| error.message.as_bytes());
     let hint = hint.and_then(|it| ReasonPhrase::try_from(it).ok());
     let replied = match route {
         Ok(route) => run(gateway, connection, route, parts, incoming, audit).await,
-        // `mc admin trace` prints no reason at all. So the hint is the only entry of a trace, whose end makes it fail.
+        // `mc admin trace` prints no error messages. So send the message as the only entry of a trace. `mc` prints it, and then
+        // fails because the trace has ended.
         Err(error) if parts.uri.path().ends_with("/trace") => {
             let entry = serde_json::json!({ "type": 4, "funcname": error.message, "http": {} });
             let body = entry.to_string().into_bytes();
@@ -63,10 +66,12 @@ pub(super) async fn answer(
         }
         Err(error) => Err(error),
     };
+
     let Reply { status, body } = replied.unwrap_or_else(|error| {
         audit.record_error(error.status, error.code, &error.message);
         error.reply(&audit.request_id)
     });
+
     let mut answer = Response::new(ResponseBody::Full(body.into()));
     *answer.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
     answer
@@ -90,11 +95,12 @@ async fn run(
     if !parts.headers.contains_key(AUTHORIZATION) {
         return Err(S3Error::new(ErrorCode::AccessDenied).into());
     }
+
     let place = gateway.admit_unverified()?;
     let body = incoming.whole(BODY_BYTES_MAX).await?;
     drop(place);
     let auth = sigv4::parse_for(Service::MinioAdmin, &parts, Sha256::digest(&body).into())?;
-    // Version 2 would sign neither the query nor the body.
+    // Signature Version 2 would cover neither the query nor the body.
     if !matches!(auth, sigv4::AuthRequest::Header(_)) {
         let why = "MinIO's admin API needs Signature Version 4";
         return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());
@@ -102,6 +108,7 @@ async fn run(
     let (_, key) = authenticate(gateway, None, &auth, &parts, audit).await?;
     connection.mark_authenticated();
     gateway.rate_limits().enter_query(&key)?;
+
     let request = AdminRequest {
         key,
         query: parts.uri.query().unwrap_or_default().to_owned(),

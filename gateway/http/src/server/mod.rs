@@ -46,6 +46,7 @@ impl Gateway {
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
         self.start_common_jobs(shutdown);
+
         let catalog = self.catalog().clone();
         jobs.spawn("seal-credentials", shutdown, move || {
             let catalog = catalog.clone();
@@ -66,11 +67,13 @@ impl Gateway {
             let (catalog, until) = (catalog.clone(), until.clone());
             async move { catalog.watch_keys(until).await }
         });
+
         let (coordinator, until) = (Arc::clone(self.coordinator()), shutdown.clone());
         jobs.spawn("watch-nodes", shutdown, move || {
             let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
             async move { coordinator.watch_nodes(until).await }
         });
+
         let objects = self.objects().clone();
         let day = self.config().lifecycle_day;
         let tiers = self.tiers().clone();
@@ -82,6 +85,7 @@ impl Gateway {
         jobs.spawn("snapshot-schedule", shutdown, move || {
             ringfort_lifecycle::run_snapshot_schedules(catalog.clone(), replicator.clone())
         });
+
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());
         let objects = self.objects().clone();
@@ -92,6 +96,7 @@ impl Gateway {
         jobs.spawn("tiers", shutdown, move || {
             run_tiers(tiers.clone(), run_queued_transition)
         });
+
         let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
         let client = self.config().source_client.clone();
         jobs.spawn("import", shutdown, move || {
@@ -101,6 +106,7 @@ impl Gateway {
         jobs.spawn("verify", shutdown, move || {
             damage.clone().verify_on_schedule()
         });
+
         let replicator = self.replicator().clone();
         let consumer = Arc::new(replicator.clone());
         self.objects().feeds().register(consumer);
@@ -109,8 +115,8 @@ impl Gateway {
         jobs.spawn("site", shutdown, move || sites.clone().run());
     }
 
-    /// Records damage, makes snapshots final, and renews the Vault token if there is one. A node that serves no S3 needs only these
-    /// tasks: its admin API can take a snapshot that no gateway looks at.
+    /// Starts the jobs that every process needs, even one that serves no S3. They report traces, record damage, finalise
+    /// snapshots, and renew the Vault token if there is one. Snapshots are among them because any node's admin API can take one.
     pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
         let (jobs, damage) = (self.coordinator().jobs(), self.damage().clone());
         let coordinator = Coordinator::clone(self.coordinator());
@@ -165,6 +171,7 @@ impl Gateway {
             () = drained => {}
             () = self.accept_all(&listener, tls.as_ref(), &closing, &mut tasks) => {}
         }
+
         drop(listener);
         closing.send_replace(true);
         let ended = async { while tasks.join_next().await.is_some() {} };
@@ -208,16 +215,17 @@ impl Gateway {
     }
 }
 
-/// The next connection.
+/// Accepts the next connection. Returns `None` after an error.
 async fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
     match listener.accept().await {
         Ok((stream, peer)) => {
-            // Small answers must not wait for a delayed acknowledgement. Failing only costs speed.
+            // Small responses must not wait for a delayed TCP acknowledgement. If this call fails, it only costs speed.
             let _ = stream.set_nodelay(true);
             Some((stream, peer))
         }
         Err(error) => {
-            // Out of descriptors, or the client is already gone. Without a pause, the former would burn a core.
+            // Either file descriptors have run out, or the client is already gone. Pause, so that the first case does not spin a
+            // core.
             tracing::warn!(%error, "cannot accept a connection");
             tokio::time::sleep(Duration::from_millis(20)).await;
             None

@@ -1,4 +1,4 @@
-//! A body being sent to a client: complete, or visibly cut short.
+//! Sends a response body to a client. A body that fails halfway never looks complete.
 
 use super::guard::ActiveRequest;
 use super::trace::Answering;
@@ -30,7 +30,7 @@ pub(super) struct OutgoingBody {
     operation: &'static str,
     request: Option<Answering>,
     sent: u64,
-    /// Released with the body: when all is sent, or the client has gone.
+    /// The request's permits, which are released when the whole body is sent or the client has gone.
     _held: Option<RequestGuards>,
 }
 
@@ -45,7 +45,7 @@ impl AsRef<[u8]> for LastBytes {
     }
 }
 
-/// What a request holds until its answer has ended.
+/// The guards that count a request as in progress until its response has ended.
 pub(super) type RequestGuards = (
     ActiveRequest,
     metrics::InFlight,
@@ -68,12 +68,13 @@ impl OutgoingBody {
         }
     }
 
-    /// The request now waits for its client: until hyper asks for more, or has written the last bytes.
+    /// Records in the trace that these bytes go to hyper. The request then counts as waiting for its client, until hyper asks for
+    /// more or has written the last bytes.
     fn hand_over(&mut self, bytes: Bytes) -> Bytes {
         let is_last = self.body.is_empty();
         if let Some(request) = &mut self.request {
             request.log.bytes += bytes.len() as u64;
-            // A short end fits into the socket's buffer.
+            // A short response fits into the socket's buffer, so its last bytes never wait for the client.
             if !is_last || self.sent > 64 << 10 {
                 request.client_wait = Some(request.log.timeline.clone().begin(Wait::Client));
             }
@@ -144,6 +145,7 @@ impl Body for OutgoingBody {
             }
             _ => this.poll_next(cx),
         };
+
         Poll::Ready(match ready!(next) {
             None => None,
             Some(Ok(bytes)) => {

@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// The version that every IAM form names.
 const IAM_VERSION: &str = "2010-05-08";
 
-/// The service that a non-S3 request is for: `POST /` or `GET /`, signed for that service. An unsigned form goes to STS, the only
-/// service that accepts one.
+/// Returns the service (IAM or STS) that a request is for, or `None` for S3. Such a request is a `POST /` or `GET /` signed for
+/// that service. An unsigned form goes to STS, the only service that accepts one.
 pub(super) fn service_of(parts: &Parts, base_domains: &[String]) -> Option<Service> {
     if !matches!(parts.method, Method::POST | Method::GET) || parts.uri.path() != "/" {
         return None;
@@ -42,7 +42,7 @@ pub(super) fn service_of(parts: &Parts, base_domains: &[String]) -> Option<Servi
     ((is_in_url || is_form && query.is_empty()) && !has_bucket).then_some(Service::Sts)
 }
 
-/// Answers such a request.
+/// Answers a request to IAM or STS.
 pub(super) async fn answer(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,
@@ -76,6 +76,7 @@ async fn run(
     let place = gateway.admit_unverified()?;
     let body = incoming.whole(FORM_BYTES_MAX).await?;
     drop(place);
+
     let key = match parts.headers.contains_key(AUTHORIZATION) {
         false => None,
         true => {
@@ -86,6 +87,7 @@ async fn run(
             Some(key)
         }
     };
+
     // The URL and the body make one form, so a parameter in both counts as repeated.
     let in_url = parts.uri.query().unwrap_or_default().as_bytes();
     let form = QueryParameters::parse(&[in_url, b"&", &body[..]].concat())?;
@@ -96,6 +98,7 @@ async fn run(
     let action = action_of(service, &form);
     let action = action.ok_or_else(|| QueryError::no_such_action(&form))?;
     audit.operation = action;
+
     let call = QueryRequest {
         service: Arc::clone(gateway.identities()),
         form,
@@ -104,7 +107,7 @@ async fn run(
         origin: audit.origin,
         request_id: audit.request_id.clone(),
     };
-    // Boxed: this future contains those of all actions.
+    // Box this future, because it contains those of all actions.
     let reply = Box::pin(dispatch(service, action, &call)).await?;
     Ok((action, reply))
 }

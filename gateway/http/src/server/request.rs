@@ -43,7 +43,8 @@ use tokio::time::Instant;
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// A request with a longer body gets its own task, so that its connection keeps reading while it hashes and stores.
+/// A request whose body is longer than this gets its own task, so that the connection keeps reading while the body is hashed and
+/// stored.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Answers a request. Never fails: any error becomes an error document.
@@ -56,7 +57,7 @@ pub(super) async fn answer(
 ) -> Result<http::Response<OutgoingBody>, Infallible> {
     let random = gateway.coordinator().environment().random_id();
     let origin = Origin::of(peer, request.headers(), &gateway.config().trusted_proxies);
-    // Boxed: it travels with the answer, which is moved many times.
+    // Box the log, because it travels with the response, which is moved many times.
     let audit = Box::new(RequestLog {
         request_id: hex::encode_upper(&random[..8]),
         peer: peer_text,
@@ -68,10 +69,12 @@ pub(super) async fn answer(
     });
     let mark = connection.mark();
     let in_flight = InFlight::request();
-    // hyper sends no 100 Continue if there is no body to ask for. botocore then misreads the *next* answer on the connection and
-    // waits forever for a body, so close the connection after this one.
+
+    // hyper sends no `100 Continue` for an empty body. botocore then misreads the *next* response on the connection, and hangs.
+    // So close the connection after such a request.
     let expects_continue_without_body =
         request.headers().contains_key(EXPECT) && request.body().is_end_stream();
+
     let length = request.body().size_hint().exact();
     let work = Box::pin(respond(
         gateway,
@@ -89,6 +92,7 @@ pub(super) async fn answer(
     } else {
         tokio::spawn(work).await.map_err(|error| error.to_string())
     };
+
     let answered = responded.map(|mut response| {
         if expects_continue_without_body {
             let close = HeaderValue::from_static("close");
@@ -123,6 +127,7 @@ async fn respond(
     let page = CorsContext::of(&parts, &gateway);
     let is_proxied_upload = !progress.is_at_end() && is_forwarded(&parts.headers);
     let expects_continue = is_proxied_upload && parts.headers.contains_key(EXPECT);
+
     let mut permit = None;
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";
@@ -155,13 +160,16 @@ async fn respond(
             }
         }
     };
-    // Most proxies cut off a client that is still sending when the answer comes, and it never learns why it was refused.
+
+    // Behind a proxy, read the rest of a refused upload first. Most proxies cut off a client that is still sending when the
+    // response arrives, so the client would never see the error.
     let is_sending = !expects_continue || progress.received() > 0;
     if is_proxied_upload && is_sending && handled.is_err() {
         permit = None;
         Box::pin(progress.discard_rest()).await;
     }
     progress.abandon_rest();
+
     if let Err(error) = &handled {
         audit.record_error(error.status(), error.code.as_str(), &error.message);
     }
@@ -170,6 +178,7 @@ async fn respond(
     if let Some(page) = page {
         page.finish(&gateway, &audit, &mut answer).await;
     }
+
     let operation = audit.operation();
     let status = answer.status().as_u16();
     if matches!(answer.body(), ResponseBody::Endless(_)) {
@@ -207,7 +216,8 @@ async fn respond(
     answer.map(|body| OutgoingBody::new(body, operation, answering, (mark, in_flight, permit)))
 }
 
-/// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.
+/// Records a request's metrics and audit line. `meant` equals `status`, except for an error inside a 200, where it is the error's
+/// own status.
 fn record_request(audit: &mut RequestLog, status: u16, meant: u16, progress: &BodyProgress) {
     let took = audit.took();
     (audit.status, audit.bytes) = (meant, progress.received());
@@ -218,7 +228,8 @@ fn record_request(audit: &mut RequestLog, status: u16, meant: u16, progress: &Bo
     }
 }
 
-/// HTTP/1.0 has no chunks: a body without a length ends with its connection, so no keep-alive may be promised.
+/// Makes an HTTP/1.0 response of unknown length close its connection. HTTP/1.0 has no chunked encoding, so only that can end the
+/// body.
 pub(super) fn end_with_connection(answer: &mut Response, version: Version) {
     if version == Version::HTTP_10 {
         // Otherwise hyper adds its own "keep-alive".
@@ -257,6 +268,8 @@ async fn handle(
     if parts.method == Method::OPTIONS || gateway.config().is_website {
         audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
     }
+
+    // Hand off the requests that are not S3 operations.
     if parts.method == Method::OPTIONS {
         audit.operation = "Preflight";
         return Box::pin(browser::preflight(gateway, &parts)).await;
@@ -271,11 +284,13 @@ async fn handle(
         return site::answer(gateway, connection, parts, incoming, audit).await;
     }
     if let Some(service) = query::service_of(&parts, &gateway.config().base_domains) {
-        // Boxed: this future holds all the state of a query API call.
+        // Box this future, because it holds all the state of a query API call.
         let answered = query::answer(gateway, connection, service, parts, incoming, audit);
         return Ok(Box::pin(answered).await);
     }
-    // Parsed first, for the audit line and the region. Errors are reported only after the signature is checked.
+
+    // Route the request first, because the audit line and the check of the region need its operation. Routing errors are reported
+    // only after the signature has been checked.
     let meaning = ParsedRequest::of(&parts, &gateway.config().base_domains);
     if let Ok(meaning) = &meaning {
         audit.record_route(&meaning.routed);
@@ -283,12 +298,13 @@ async fn handle(
         audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
     }
     if audit.operation == Operation::PostObject.name() {
-        // Boxed: this future holds all the state of an upload.
+        // Box this future, because it holds all the state of an upload.
         let posted = post_object(gateway, connection, permit, parts, incoming, audit);
         return Box::pin(posted).await;
     }
+
     let (meaning, verified, key) = match sigv4::parse(&parts)? {
-        // Validated like any other request. The bucket's owner decides whether it is allowed.
+        // An anonymous request is validated like any other. The bucket's policy and ACLs decide later whether it is allowed.
         AuthRequest::Anonymous => {
             let meaning = meaning?;
             let verified = sigv4::admit_anonymous(&parts)?;
@@ -310,6 +326,7 @@ async fn handle(
             (meaning, verified, Some(key))
         }
     };
+
     let ParsedRequest { routed, headers } = meaning?;
     routed.operation.require_supported()?;
     if let Some(headers) = headers {
@@ -324,9 +341,10 @@ async fn handle(
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     let call = Box::new(call);
     audit.record_parameters(&call.parameters);
+
     let (dialect, operation) = (call.dialect, call.routed.operation);
     let progress = Arc::clone(&incoming.progress);
-    // Boxed: this future contains those of all operations.
+    // Box this future, because it contains those of all operations.
     let mut work = Box::pin(ops::run(call, incoming));
     let outcome = std::future::poll_fn(|context| {
         audit.bytes = progress.received();
@@ -360,6 +378,7 @@ pub(super) async fn authenticate(
             .await?
         }
     };
+
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
     let verified = gateway
         .verifier
@@ -389,6 +408,7 @@ fn finish(
             answer
         }
     };
+
     let headers = answer.headers_mut();
     for (name, value) in [
         (REQUEST_ID, audit.request_id.as_str()),
@@ -406,9 +426,10 @@ fn finish(
     answer
 }
 
-/// The region in which SDKs should retry. It goes in a header because the answer to a HEAD has no body. SDKs use HeadBucket to
-/// find a bucket's region, whatever their permissions. Other errors omit the header, because some SDKs treat any error that has
-/// it as a redirect.
+/// Returns the region in which SDKs should retry. It goes in a header, because the response to a HEAD has no body.
+///
+/// Errors that name a region get the header. So does a refused HeadBucket, which SDKs use to find a bucket's region whatever
+/// their permissions. Other errors omit it, because some SDKs treat any error that has it as a redirect.
 fn region_hint<'a>(error: &'a S3Error, audit: &RequestLog, own: &'a str) -> Option<&'a str> {
     let named = error.extra.iter().find(|(name, _)| *name == "Region");
     let is_asked =

@@ -1,4 +1,4 @@
-//! The route by which the paired site sends its identities and settings. No other key may use it.
+//! The route by which the paired site sends its identities and settings. Only that site's access key may use it.
 
 use super::audit::RequestLog;
 use super::guard::ConnectionState;
@@ -12,7 +12,7 @@ use ringfort_s3::sigv4::{self, AuthRequest};
 use ringfort_site::{MESSAGE_BYTES_MAX, PATH, SiteError};
 use ringfort_wire::task::boxed;
 
-/// S3's own POSTs to a key all have a query.
+/// Whether a request is a call from the paired site. It cannot be an S3 request, because every S3 POST to a key has a query.
 pub(super) fn is_site_call(parts: &Parts) -> bool {
     parts.method == Method::POST && parts.uri.path() == PATH && parts.uri.query().is_none()
 }
@@ -34,7 +34,8 @@ pub(super) async fn answer(
         return Err(ErrorCode::AccessDenied.into());
     }
     connection.mark_authenticated();
-    // The body's seal stands in for a signature of the payload.
+
+    // The payload needs no signature, because the message itself is encrypted and authenticated.
     let body = incoming.whole(MESSAGE_BYTES_MAX).await?;
     let answer = gateway.sites().receive(&body).await.map_err(|error| {
         let code = match error {

@@ -1,7 +1,7 @@
 //! The TLS handshake before a connection's first request, if the listener uses TLS.
 //!
-//! A handshake has the same timeout as a request head. Until it is done, the connection counts as a stranger's and can be evicted
-//! like one.
+//! A handshake has the same timeout as a request head. Meanwhile the connection counts as unauthenticated, and can be evicted to
+//! make room for another.
 
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;
@@ -42,11 +42,13 @@ impl AcceptedConnection {
         let Some(tls) = tls else {
             return connection::serve(gateway, stream, client(slot, None), shutdown).await;
         };
+
         let greeted = tokio::select! {
             greeted = tokio::time::timeout(gateway.config().head_timeout, tls.greet(stream)) => greeted,
             () = slot.taken() => return,
             _ = shutdown.wait_for(|is_over| *is_over) => return,
         };
+
         match greeted {
             Ok(Ok(Greeted::Tls(stream))) => {
                 let version = ringfort_tls::version_name(stream.get_ref().1);

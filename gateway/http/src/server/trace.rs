@@ -1,4 +1,5 @@
-//! Hands a request to the tracer if it is slow, fails or is watched. Like the audit log, it never quotes headers, queries or bodies.
+//! Reports a request to the tracer if it is slow, if it fails, or if an operator is watching a live trace. Like the audit log, a
+//! trace never quotes headers, queries or bodies.
 
 use super::audit::RequestLog;
 use crate::outcomes::Outcome;
@@ -12,17 +13,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// How many requests of each [`Severity`] are kept in a second.
+/// How many requests of each [`Severity`] the tracer keeps per second.
 const KEPT_MAX: [u32; 3] = [100, 50, 20];
-/// How many are logged.
+/// How many requests of each [`Severity`] are logged per second.
 const LOGGED_MAX: [u32; 3] = [5, 2, 0];
 
 thread_local! {
-    /// Lends its buffers to the next description. Most are only filtered, summed or counted.
+    /// The previous trace entry, whose string buffers the next one reuses. Most entries are only filtered or counted, and not
+    /// kept.
     static SPARE: Cell<TracedRequest> = Cell::default();
 }
 
-/// A request whose answer is on its way. It ends when this is dropped.
+/// A request whose response is being sent. Dropping this ends the request's trace.
 pub(super) struct Answering {
     pub(super) log: Box<RequestLog>,
     pub(super) gateway: Arc<Gateway>,
@@ -40,7 +42,7 @@ impl RequestLog {
         self.began.map_or(Duration::ZERO, |began| began.elapsed())
     }
 
-    /// Shows a long request to the watches every few seconds.
+    /// Reports the progress of a long request to live traces, every few seconds.
     pub(super) fn trace_progress(&mut self, coordinator: &Coordinator) {
         let round = coordinator.tracer().round.load(Relaxed);
         if round.wrapping_sub(*self.traced_round.get_or_insert(round)) >= 3 {
@@ -55,8 +57,9 @@ impl RequestLog {
         let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
         let own = timings.waited[Wait::Client as usize] + timings.waited[Wait::RateLimit as usize];
         drop(timings);
+
         let took = self.took();
-        // A second, and another for each 20 MB.
+        // A request is slow if it takes one second, plus another for each 20 MB.
         let is_slow = micros(took) >= 1_000_000 + self.bytes / 20;
         let severity = match (self.status, &cause) {
             _ if obstacle == Some(Obstacle::RateLimit) => Severity::Refused,
@@ -64,6 +67,7 @@ impl RequestLog {
             (400.., _) => Severity::Refused,
             _ => Severity::Slow,
         };
+
         let is_cut = self.status < 400 && cause.is_some() && self.method.is_safe();
         gateway.outcomes.record(Outcome {
             is_write: !self.method.is_safe(),
@@ -73,6 +77,7 @@ impl RequestLog {
             held: took.saturating_sub(own),
             cause: cause.as_deref().unwrap_or(self.code),
         });
+
         let rank = match is_slow || severity != Severity::Slow {
             true => tracer.count(severity),
             false => u32::MAX,
@@ -81,6 +86,7 @@ impl RequestLog {
         if !is_kept && !tracer.is_watched.load(Relaxed) {
             return;
         }
+
         let request = self.trace(coordinator, self.status, is_kept.then_some(severity));
         if rank < LOGGED_MAX[severity as usize] {
             tracing::warn!(
@@ -96,7 +102,7 @@ impl RequestLog {
         SPARE.set(request);
     }
 
-    /// Describes the request, and offers it to the watches.
+    /// Builds the request's trace entry, and passes it to the tracer.
     fn trace(&self, to: &Coordinator, status: u16, kept: Option<Severity>) -> TracedRequest {
         let (mut it, mut timings) = (SPARE.take(), self.timeline.0.lock());
         let (signer, bucket, key) = (self.signer.as_ref(), &self.bucket, &self.key);
@@ -115,6 +121,7 @@ impl RequestLog {
         if let Some(signer) = signer {
             it.caller.extend(["/", signer.user_name()]);
         }
+
         it.status = status;
         it.totals = TraceTotals {
             requests: u64::from(status > 0),
@@ -122,6 +129,7 @@ impl RequestLog {
             bytes: self.bytes,
             spent_us: timings.divide(self.took()),
         };
+
         to.tracer().record(&mut it, &self.traced, kept, |it| {
             let layout = to.layout();
             let name = |disk: &DiskId| {

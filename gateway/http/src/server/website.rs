@@ -46,7 +46,7 @@ struct WebsiteContext<'a> {
     request_id: String,
 }
 
-/// Answers a visitor. Errors are pages, too.
+/// Answers a request to a website. Errors are rendered as HTML pages.
 pub(super) async fn visit(
     gateway: &Arc<Gateway>,
     permit: Arc<OwnedSemaphorePermit>,
@@ -71,6 +71,7 @@ impl WebsiteContext<'_> {
         if ![Method::GET, Method::HEAD].contains(&self.parts.method) {
             return Err(S3Error::new(ErrorCode::MethodNotAllowed).with_header(ALLOW, "GET, HEAD"));
         }
+
         let text = |name: &str| {
             self.parts
                 .headers
@@ -90,8 +91,10 @@ impl WebsiteContext<'_> {
             key: &key,
             query: self.parts.uri.query().unwrap_or_default(),
         };
+
         let catalog = self.gateway.catalog();
-        // The cached bucket may be stale; it is trusted only once a storage node has confirmed it.
+        // The cached bucket may be stale. Reading an object refreshes it if so, so a response counts only if the website's
+        // configuration is the same afterwards.
         let mut kept = catalog.remembered_bucket(&name);
         for _ in 0..ATTEMPTS_MAX {
             if let Some(website) = kept
@@ -105,6 +108,7 @@ impl WebsiteContext<'_> {
                     return Ok(answer);
                 }
             }
+
             let found = catalog.bucket_for_anyone(&name, true).await;
             let bucket = found
                 .map_err(|error| refusal(&error.into()))?
@@ -119,7 +123,8 @@ impl WebsiteContext<'_> {
         Err(refusal(&S3Error::kept_changing().into()))
     }
 
-    /// Answers the visit from an object; `None` if the visit does not lead to one.
+    /// Serves the object that the visit leads to, or its error page. Returns `None` if the website's rules redirect the visit
+    /// instead.
     async fn show(
         &self,
         bucket: &BucketName,
@@ -136,15 +141,17 @@ impl WebsiteContext<'_> {
                 return answered.map(|answer| Some(own_redirect(&answer).unwrap_or(answer)));
             }
         };
+
         let mut whole = self.parts.headers.clone();
         OF_BYTES.iter().for_each(|name| drop(whole.remove(*name)));
-        // An object that only redirects is usually empty, so no range can be satisfied.
+        // An object that only redirects is usually empty, so a range request for it fails. It should still redirect.
         if error.status() == 416
             && let Ok(answer) = self.get(bucket, &key, true, &whole).await
             && let Some(sent) = own_redirect(&answer)
         {
             return Ok(Some(sent));
         }
+
         if let Some((index, to)) = website.folder(visit)
             && self.get(bucket, &index, true, &whole).await.is_ok()
         {
@@ -153,6 +160,7 @@ impl WebsiteContext<'_> {
         if let Some(to) = website.instead_of(visit, error.status()) {
             return Ok(Some(redirect_to(&to)));
         }
+
         let shown = match website.error_key() {
             Some(key) => self.get(bucket, key, is_head, &whole).await.ok(),
             None => None,
@@ -162,7 +170,7 @@ impl WebsiteContext<'_> {
         Ok(Some(shown))
     }
 
-    /// An anonymous GetObject or HeadObject.
+    /// Runs an anonymous GetObject or HeadObject.
     async fn get(
         &self,
         bucket: &BucketName,
@@ -189,6 +197,7 @@ impl WebsiteContext<'_> {
             key: None,
             origin: self.origin,
         };
+
         let permit = Arc::clone(&self.permit);
         let call = ops::RequestContext::new(
             self.gateway,
@@ -198,7 +207,7 @@ impl WebsiteContext<'_> {
             &self.request_id,
             permit,
         );
-        // Boxed: this future contains those of all operations.
+        // Box this future, because it contains those of all operations.
         Box::pin(ops::read(call)).await
     }
 }
