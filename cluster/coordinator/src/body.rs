@@ -1,4 +1,4 @@
-//! A stored body on its way into a manifest, and the way back from a manifest to its chunks.
+//! Records a newly stored body in an object's manifest, and finds the chunks of a body from its manifest.
 
 use super::{Coordinator, ReadError, StoredBody, SuspectBody, WriteError};
 use bytes::{Bytes, BytesMut};
@@ -18,16 +18,16 @@ pub struct Body {
     pub(super) is_kept: bool,
 }
 
-/// The location of a body, as recorded in its head. If the chunk list is itself stored in chunks, those are treated like a
-/// [`Body`]'s: they are deleted if this is dropped without [`PlacedBody::keep`].
+/// The location of a body, ready to be recorded in the object's head. A long chunk list is itself stored in chunks. Those chunks
+/// are deleted if this is dropped without [`PlacedBody::keep`].
 pub struct PlacedBody {
     place: BodyPlace,
     list: Option<Box<Body>>,
 }
 
 impl Coordinator {
-    /// Decides where a head keeps its chunk list: in the state or, if the list is long, in chunks of its own. `key` is the one
-    /// that sealed the chunks.
+    /// Decides where an object keeps its chunk list: in its head or, if the list is long, in extra chunks, which this stores.
+    /// `key` is the key that sealed (encrypted) the body's chunks.
     ///
     /// # Errors
     /// If a chunk could not be stored. [`WriteError::Corrupt`] if parts are sealed and there is no key, or the other way round.
@@ -50,9 +50,11 @@ impl Coordinator {
             let why = "the body's chunks are not sealed as its key says";
             return Err(WriteError::Corrupt(why.to_owned()));
         }
+
         if encoded.len() <= BodyList::INLINE_MAX_BYTES {
             return Ok(PlacedBody::of(place));
         }
+
         let mut writer = self.body_writer(owner.clone(), 0, None);
         writer.expect(encoded.len() as u64);
         writer.push(encoded).await?;
@@ -82,7 +84,7 @@ impl Coordinator {
     /// The chunks that hold a body of `size` bytes, in order.
     ///
     /// # Errors
-    /// As [`Self::body_list`], and if they do not add up to the size.
+    /// As [`Self::body_list`], and if the chunks do not add up to `size`.
     #[boxed]
     pub async fn data_chunks(
         &self,
@@ -98,7 +100,7 @@ impl Coordinator {
         Ok(chunks)
     }
 
-    /// Every chunk that a body needs, including those of an external list.
+    /// Returns every chunk that a body needs, including any chunks that hold its chunk list.
     ///
     /// # Errors
     /// As [`Self::body_list`].
@@ -114,7 +116,8 @@ impl Coordinator {
         Ok(chunks.into_iter())
     }
 
-    /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
+    /// Deletes the chunks of a replaced object, after a grace period for reads in progress. The write that replaced the object
+    /// must have succeeded.
     pub fn delete_replaced(&self, head: &ObjectHead) {
         if let Some((body, layout)) = head.tiered().zip(self.layout()) {
             self.suspect_tiered(SuspectBody {
@@ -124,6 +127,7 @@ impl Coordinator {
                 era: layout.era,
             });
         }
+
         let grace = self.inner.options.delete_grace;
         if !head.body.has_external_list() {
             return self.delete_chunks(head.body.named_chunks().copied().collect(), grace);
@@ -142,13 +146,13 @@ impl Coordinator {
 }
 
 impl Body {
-    /// What was stored. Inline bytes are still plaintext here.
+    /// Returns the body's inline bytes or chunks. Inline bytes are still plaintext here.
     #[must_use]
     pub fn stored(&self) -> &StoredBody {
         &self.stored
     }
 
-    /// Its chunks; none if it is inline.
+    /// Returns the body's chunks. An inline body has none.
     #[must_use]
     pub fn chunks(&self) -> &[ChunkRef] {
         match &self.stored {
@@ -157,7 +161,7 @@ impl Body {
         }
     }
 
-    /// Takes over the chunks of the next part. Both must have the same owner and key, and no inline bytes.
+    /// Moves the chunks of `next` to the end of this body. Both bodies must have the same owner and key, and no inline bytes.
     pub fn append_chunks(&mut self, mut next: Self) {
         match &mut self.stored {
             StoredBody::Chunks(chunks) => chunks.extend(next.chunks()),
@@ -166,13 +170,13 @@ impl Body {
         next.keep();
     }
 
-    /// The key that it was written under.
+    /// Returns the body's encryption key, if it has one.
     #[must_use]
     pub fn data_key(&self) -> Option<&DataKey> {
         self.key.as_ref().map(BodyKey::data_key)
     }
 
-    /// The place for its head, with its key, and the inline bytes for the Accept.
+    /// Returns the location and key to record in the object's head, and the inline bytes to write with the head.
     ///
     /// # Errors
     /// If a long chunk list could not be stored.
@@ -187,12 +191,13 @@ impl Body {
             parts: Vec::new(),
         };
         let key = self.key.as_ref().map(|key| key.stored().clone());
-        // Boxed, so that small writes have a small future.
+        // `body_place` returns a boxed future, which keeps this future small for inline writes.
         let placed = self.coordinator.body_place(&self.owner, list, key);
         Ok((placed.await?, Bytes::new()))
     }
 
-    /// A bare key would lie in the same record as the bytes, so sealing under it would protect nothing.
+    /// Returns the location and stored bytes of an inline body. Seals (encrypts) the body only if its key is wrapped. A bare key
+    /// would be stored in the same record as the bytes, so it would protect nothing.
     fn place_inline(&self, plain: &Bytes) -> (BodyPlace, Bytes) {
         match &self.key {
             Some(key) if key.stored().envelope().is_some() => {
@@ -204,25 +209,25 @@ impl Body {
         }
     }
 
-    /// Keeps the chunks, because an Accept that names the body was or may have been sent.
+    /// Keeps the chunks when the body is dropped. Call this once a write that refers to them may have been sent.
     pub fn keep(&mut self) {
         self.is_kept = true;
     }
 
-    /// Deletes the chunks, because no Accept that names the body was or will be chosen.
+    /// Deletes the chunks, even after [`Self::keep`]. Call this only if no write that refers to them has succeeded or ever can.
     pub fn give_up(mut self) {
         self.is_kept = false;
     }
 }
 
 impl PlacedBody {
-    /// A place that needs no chunks of its own.
+    /// Wraps a location whose chunk list needs no extra chunks.
     #[must_use]
     pub fn of(place: BodyPlace) -> Self {
         Self { place, list: None }
     }
 
-    /// The place.
+    /// Returns the location to record in the object's head.
     #[must_use]
     pub fn place(&self) -> &BodyPlace {
         &self.place

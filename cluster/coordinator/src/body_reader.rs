@@ -18,15 +18,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-/// More chunks ahead would only push each other out of the processor's cache.
+/// The most chunks that a download fetches ahead. More would only push each other out of the processor's cache.
 const READ_AHEAD_MAX: usize = 4;
 
 /// A streamed body. An error ends it, and the receiver must then abort its connection, never end the body silently.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
 impl Coordinator {
-    /// Bytes `range` of the body of the object in `row`. `inline` is what the read returned with the state. Fails if the body's
-    /// key is wrapped.
+    /// Streams bytes `range` of the object in `row`. `inline` is the inline body that was read together with `head`. The stream
+    /// fails if the body's key is wrapped; use [`Self::read_body_with_key`] for such bodies.
     #[must_use]
     pub fn read_body(
         &self,
@@ -55,6 +55,7 @@ impl Coordinator {
             let body = key.and_then(|key| read_inline(inline, key.as_ref(), &range));
             return Box::pin(stream::once(ready(body)));
         }
+
         let owner = self.chunk_owner(bucket, &row.key, head.owner);
         let (coordinator, place, size) = (self.clone(), head.body.clone(), head.size);
         let start = async move {
@@ -65,6 +66,7 @@ impl Coordinator {
                 coordinator.suspect_damage(lost);
             }
             let chunks = listed?;
+
             let download = Download {
                 coordinator,
                 owner: Arc::new(owner),
@@ -99,7 +101,8 @@ struct Download {
     /// Ranges of plaintext that have not been requested yet.
     pieces: VecDeque<(ChunkRef, Range<u32>)>,
     fetches: VecDeque<BoxFuture<'static, Result<Vec<Bytes>, ReadError>>>,
-    /// Grows when the client has to wait for a chunk, and shrinks otherwise, so that a slow client holds little memory.
+    /// How many chunks to fetch ahead. It grows when the client has to wait for a chunk, and shrinks otherwise, so that a slow
+    /// client holds little memory.
     read_ahead: usize,
 }
 
@@ -111,10 +114,13 @@ impl Download {
         let Some(mut current) = self.fetches.pop_front() else {
             return Ok(None);
         };
-        // If every download took several places in a long line, clients would wait that much longer for their next bytes.
+
+        // Do not read ahead while fetches are queueing. If every download queued several, all clients would wait that much longer
+        // for their next bytes.
         while self.may_read_ahead() && !self.is_crowded() {
             self.start_fetch();
         }
+
         let data = match futures_util::poll!(&mut current) {
             Poll::Ready(data) => {
                 self.read_ahead = self.read_ahead.saturating_sub(1);
@@ -125,6 +131,7 @@ impl Download {
                 current.await?
             }
         };
+
         if self.fetches.is_empty() && self.may_read_ahead() {
             self.start_fetch();
         }
@@ -147,11 +154,13 @@ impl Download {
             .is_some_and(|(chunk, _)| flows.is_crowded(*chunk))
     }
 
-    /// Requests the next piece, or as many of its frames as memory allows.
+    /// Starts to fetch the next range of a chunk. If memory is short, fetches only its first frames, and leaves the rest for
+    /// later.
     fn start_fetch(&mut self) {
         let Some((chunk, wanted)) = self.pieces.pop_front() else {
             return;
         };
+
         let first_frame = wanted.start - wanted.start % FRAME_BYTES;
         let memory = self
             .coordinator
@@ -162,6 +171,7 @@ impl Download {
         if end < wanted.end {
             self.pieces.push_front((chunk, end..wanted.end));
         }
+
         let fetch = self.coordinator.start_fetch(ChunkRead {
             chunk,
             range: wanted.start..end,
@@ -200,7 +210,7 @@ fn read_inline(
     }
 }
 
-/// Which part of which chunk's plaintext a range needs.
+/// Splits a range of a body into the chunks that it touches, each with the range that is needed of that chunk's plaintext.
 fn pieces(
     place: &BodyPlace,
     chunks: &[ChunkRef],
@@ -214,7 +224,7 @@ fn pieces(
         let from = range.start.max(at);
         let to = range.end.min(end);
         if from < to {
-            // Both are within the chunk's length, which is a u32.
+            // Both offsets lie within the chunk, whose length is a u32.
             let within = |offset: u64| u32::try_from(offset - at).unwrap_or(len);
             pieces.push((*chunk, within(from)..within(to)));
         }

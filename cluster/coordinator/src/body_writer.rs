@@ -1,5 +1,5 @@
-//! Accepts a body as it arrives. A small one is kept for the Accept; a large one is cut into chunks that are stored
-//! a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
+//! Stores a body as it arrives. A small body stays in memory, to be written inline with its key. A large body is cut into chunks
+//! that are stored a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
 
 use super::chunk_builder::ChunkBuilder;
 use super::chunks::OutgoingChunk;
@@ -23,14 +23,15 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-/// How often a chunk moves on to another partition when its own has lost its quorum.
+/// How many times a chunk may switch to another partition because its own has lost its quorum.
 const MOVES_MAX: u32 = 2;
-/// A body may have this many chunks of any length, and as many again that a lack of memory has made short. A part's state has to
-/// list them all.
+/// How many chunks of a body may be arbitrarily short, because the client was slow or memory was scarce. Later chunks have a
+/// minimum size, so that at most this many more are short. The number is limited because a part's state must list all its chunks.
 const SHORT_CHUNKS_MAX: usize = 2048;
-/// A client gets a chunk's memory only after it has sent more than this.
+/// How many bytes an upload collects in a small buffer before it reserves the memory for a chunk.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
-/// So many full chunks in a row go to one partition of a pool. Their fragments then share fsyncs, and are read without seeks.
+/// How many consecutive full chunks go to the same partition of an erasure-coded pool. Their fragments then share fsyncs, and are
+/// read without seeks.
 const RUN_CHUNKS: usize = 8;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
@@ -40,26 +41,26 @@ pub struct BodyWriter {
     key: Option<BodyKey>,
     is_sealed: bool,
     inline_max: usize,
-    /// `None` is `STANDARD`.
+    /// The body's storage class. `None` means `STANDARD`.
     class: Option<ClassName>,
     /// How long the body is likely to be.
     expected: usize,
-    /// How much of it has gone into chunks.
+    /// How many bytes of the body have gone into chunks so far.
     chunked: usize,
     /// Holds the body while it is small, and later the first bytes of a chunk.
     buffer: BytesMut,
     filling: Option<ChunkBuilder>,
-    /// How much the client is likely to send before its next chunk is due.
+    /// An estimate of how many bytes the client sends in the time allowed for filling a chunk. `None` before the first chunk.
     pace: Option<usize>,
     chunks: Vec<ChunkRef>,
     in_flight: JoinSet<TransferResult>,
-    /// Never sends. When it is dropped, chunks that wait for their turn give up.
+    /// Nothing is sent on this channel. Dropping the writer closes it, which cancels the transfers that still wait to start.
     alive: watch::Sender<()>,
 }
 
 /// A chunk on its way to its replicas.
 struct Transfer {
-    /// Its position in the body.
+    /// The chunk's position in the body.
     index: usize,
     data: Bytes,
     moves: u32,
@@ -83,13 +84,15 @@ impl Coordinator {
         DataKey::new(bytes)
     }
 
-    /// The key for a write or upload without server-side encryption. `None` until bodies [may be sealed](Self::may_seal).
+    /// Returns a new unwrapped key, for a write or upload without server-side encryption. Returns `None` until bodies [may be
+    /// sealed](Self::may_seal).
     #[must_use]
     pub fn new_bare_key(&self) -> Option<BodyKey> {
         self.may_seal().then(|| BodyKey::bare(self.new_data_key()))
     }
 
-    /// A writer for a body of `owner`, sealed under `key`. Up to `inline_max` bytes it stays in memory, for the Accept.
+    /// Creates a writer for a body of `owner`, which is sealed (encrypted) under `key`. A body of up to `inline_max` bytes stays
+    /// in memory, to be stored inline.
     #[must_use]
     pub fn body_writer(
         &self,
@@ -133,7 +136,8 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Continues the body's MD5 on other threads, unless too many uploads read ahead of theirs. `lend` is called only if there is room.
+    /// Moves the computation of the body's MD5 to other threads. `lend` supplies the hash state so far. Returns `None` without
+    /// calling `lend` if there is no memory to buffer the bytes that wait to be hashed.
     #[must_use]
     pub fn pool_md5(&self, lend: impl FnOnce() -> Option<Md5>) -> Option<PooledMd5> {
         let inner = &self.coordinator.inner;
@@ -141,7 +145,8 @@ impl BodyWriter {
         Some(inner.md5_pool.join(lend()?, memory))
     }
 
-    /// Waits for the body's next bytes. If they are slow to come while other uploads need memory, stores what it has.
+    /// Waits for `input`, the body's next bytes. If the client is slow while other uploads wait for memory, stores the partly
+    /// filled chunk to free its memory.
     ///
     /// # Errors
     /// As [`Self::push`].
@@ -162,7 +167,7 @@ impl BodyWriter {
             tokio::select! {
                 biased;
                 arrived = &mut input => return Ok(arrived),
-                // A failed transfer keeps its chunk.
+                // Handle finished transfers at once, because a failed one holds its chunk's memory until then.
                 Some(ended) = self.in_flight.join_next() => self.end_transfer(ended)?,
                 Some(()) = is_wanted => Box::pin(self.send_filling()).await?,
             }
@@ -187,7 +192,8 @@ impl BodyWriter {
         self.append(&data).await
     }
 
-    /// Waits for the memory of a sealed chunk of another body. It cannot be cut short, so it is pinned.
+    /// Waits for the memory to copy a sealed chunk of `len` bytes from another body. Such a chunk cannot be stored half filled,
+    /// so its memory counts as pinned: other uploads cannot reclaim it.
     pub(super) async fn reserve_sealed(&mut self, len: usize) -> Result<Reservation, WriteError> {
         self.is_sealed = true;
         let demand = ChunkDemand {
@@ -199,7 +205,7 @@ impl BodyWriter {
         self.reserve(&demand).await
     }
 
-    /// Appends a sealed chunk of another body as it is, and waits until it is stored. Only for a writer that gets nothing else.
+    /// Appends a sealed chunk of another body unchanged, and waits until it is stored. Do not mix this with [`Self::push`].
     ///
     /// # Errors
     /// If the chunk could not be stored.
@@ -257,7 +263,8 @@ impl BodyWriter {
             .inline_max
             .max(options.inline_max_bytes)
             .min(options.chunk_bytes - 1);
-        // A form's file is shorter than expected, by the length of its fields.
+        // Allow a margin: in a POST form upload, the expected length includes the form's fields, so the file may still fit
+        // inline.
         if self.chunked == 0 && self.expected <= small_max + small_max / 2 {
             small_max
         } else {
@@ -314,12 +321,13 @@ impl BodyWriter {
         if let Some(memory) = self.coordinator.inner.memory.try_reserve_chunk(demand) {
             return Ok(memory);
         }
-        // A failed transfer keeps its chunk, and writers that waited with theirs could wait for each other.
+        // Finish our own transfers before waiting for memory. A failed transfer holds its chunk's memory until we handle it, so
+        // writers that waited with transfers in flight could deadlock.
         self.await_transfers(0).await?;
         Ok(Box::pin(self.coordinator.inner.memory.reserve_chunk(demand)).await)
     }
 
-    /// The code of its larger chunks.
+    /// Returns the erasure code that a full chunk of this body gets, or `None` if such a chunk is replicated.
     fn code(&self) -> Option<Code> {
         let spec = ChunkSpec {
             class: self.class,
@@ -338,7 +346,8 @@ impl BodyWriter {
         })
     }
 
-    /// An id beside the last chunk's, to use instead of `drawn`.
+    /// Returns an id in the previous chunk's partition, to use instead of the random id `drawn`. Returns `None` unless this chunk
+    /// continues a run of full erasure-coded chunks (see [`RUN_CHUNKS`]).
     fn continue_run(&self, drawn: ChunkId) -> Option<ChunkId> {
         let last = self.chunks.last()?;
         code_of(&*self.coordinator.layout()?, drawn)?;
@@ -364,6 +373,7 @@ impl BodyWriter {
             builder.plain_len()
         };
         self.pace = Some(pace.max(SMALLEST_BUFFER_BYTES).next_power_of_two());
+
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
         let id = self.draw_id(builder.stored_len());
@@ -381,7 +391,7 @@ impl BodyWriter {
             data: outgoing.data.clone(),
             moves: 0,
         };
-        // Recorded before it is sent, so that cleanup finds it whatever happens next.
+        // Record the chunk before sending it, so that cleanup finds it whatever happens next.
         self.chunks.push(outgoing.chunk);
         self.start_transfer(transfer, outgoing);
     }
@@ -405,7 +415,8 @@ impl BodyWriter {
         Ok(())
     }
 
-    /// A chunk whose partition cannot take it any more starts again under another id.
+    /// Handles a finished transfer. If it failed because its partition cannot take chunks any more, sends the chunk again under a
+    /// new id, which places it in another partition.
     fn end_transfer(&mut self, ended: Result<TransferResult, JoinError>) -> Result<(), WriteError> {
         let ended = ended.map_err(|error| {
             WriteError::NotEnoughReplicas(format!("the task that stores a chunk failed: {error}"))
@@ -413,6 +424,7 @@ impl BodyWriter {
         let Err((mut transfer, error)) = ended else {
             return Ok(());
         };
+
         let failed = self.chunks[transfer.index];
         let moved = ChunkRef {
             id: self.draw_id(failed.len),
@@ -424,6 +436,7 @@ impl BodyWriter {
         {
             return Err(error);
         }
+
         self.chunks[transfer.index] = moved;
         self.coordinator.delete_chunks(vec![failed], Duration::ZERO);
         transfer.moves += 1;
@@ -442,7 +455,7 @@ impl Drop for BodyWriter {
         let coordinator = self.coordinator.clone();
         let mut in_flight = std::mem::take(&mut self.in_flight);
         tokio::spawn(async move {
-            // A deletion that overtakes its own chunk would leave it behind.
+            // Let the transfers end first. A deletion that arrived before its chunk would leave the chunk behind.
             while in_flight.join_next().await.is_some() {}
             coordinator.delete_chunks(chunks, Duration::ZERO);
         });

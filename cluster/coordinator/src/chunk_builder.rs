@@ -1,4 +1,4 @@
-//! Fills one chunk, sealed or not.
+//! Collects the bytes of one chunk, and seals (encrypts) them if the body has a key.
 
 use crate::WriteError;
 use crate::chunks::OutgoingChunk;
@@ -31,7 +31,7 @@ enum Content {
 }
 
 impl ChunkBuilder {
-    /// A chunk of as many bytes as `memory` allows.
+    /// Starts an empty chunk that can hold as many bytes as `memory` reserves.
     pub(super) fn new(
         memory: Reservation,
         key: Option<&DataKey>,
@@ -71,7 +71,7 @@ impl ChunkBuilder {
         self.plain_len
     }
 
-    /// When it should be full.
+    /// Returns the time by which the client should have filled the chunk.
     pub(super) fn due(&self) -> Instant {
         self.started + FILL_TIME
     }
@@ -84,7 +84,7 @@ impl ChunkBuilder {
         }
     }
 
-    /// Computes the digest and, with a code, the fragments.
+    /// Ends the chunk. Computes its digest and, if it has an erasure `code`, its fragments.
     pub(super) async fn finish(
         self,
         id: ChunkId,
@@ -108,6 +108,7 @@ impl ChunkBuilder {
             };
             Ok((ChunkRef { id, len, digest }, data, Vec::new()))
         };
+
         let finished = process_bytes(self.plain_len, finish).await;
         let (chunk, data, fragments) =
             finished.map_err(|error| WriteError::Corrupt(error.to_string()))?;

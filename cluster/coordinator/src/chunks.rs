@@ -1,4 +1,5 @@
-//! Stores and deletes chunks. A chunk counts as stored once a majority of its replicas has it, or by the rule of its pool.
+//! Stores and deletes chunks. A replicated chunk counts as stored once a majority of its replicas has it. An erasure-coded pool
+//! has its own rule for how many fragments are enough.
 
 use super::congestion::{Links, round_deadline};
 use super::destination::code_of;
@@ -31,13 +32,14 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-/// How many full chunks may be in flight to replicas that are slower than their majority. Above this, the slow ones get a hint
-/// instead and fetch the chunk from their peers: a paused node must not fill the gateway's memory.
+/// How many full chunks may still be in flight to slow replicas after a majority has stored them. The limit keeps a paused node
+/// from filling the gateway's memory. Beyond it, slow replicas are told later to fetch the chunk from their peers.
 pub(super) const STRAGGLING_CHUNKS: usize = 8;
 
 const WINDOW_INITIAL_CHUNKS: usize = 8;
 
-/// The pace of each storage class's chunks. A class on slow disks must not hold up the others.
+/// Flow control for chunk transfers, separately for each storage class and pool. A class on slow disks must not hold up the
+/// others.
 pub(super) struct Flows(Vec<Flow>);
 
 pub(super) struct Flow {
@@ -83,7 +85,7 @@ pub(super) struct OutgoingChunk {
     pub(super) chunk: ChunkRef,
     pub(super) data: Bytes,
     pub(super) is_sealed: bool,
-    /// Empty until it is encoded.
+    /// The chunk's erasure-coded fragments. Empty until the chunk is encoded.
     pub(super) fragments: Vec<Fragment>,
 }
 
@@ -97,7 +99,7 @@ impl OutgoingChunk {
         }
     }
 
-    /// Computes the fragments, if its place needs them and it has none yet.
+    /// Computes the chunk's fragments, if it is erasure-coded and has none yet.
     async fn encode_for(&mut self, place: &Place) -> Result<(), WriteError> {
         let code = code_of(&place.view.layout, self.chunk.id);
         if let Some(code) = code.filter(|_| self.fragments.is_empty()) {
@@ -114,16 +116,16 @@ impl OutgoingChunk {
 pub(super) struct StoreFailure {
     errors: Vec<String>,
     pub(super) full: Vec<Replica>,
-    /// Whether so many are full that retrying is pointless.
+    /// Whether so many disks are full that retrying is pointless.
     pub(super) is_full: bool,
     is_stale: bool,
-    /// Whether any failure was something else than an unreachable replica.
+    /// Whether any replica failed for another reason than being unreachable.
     has_reached_any: bool,
     has_timed_out: bool,
 }
 
 impl StoreFailure {
-    /// Returns whether the replica has stored what it got, and otherwise notes why not.
+    /// Returns `true` if the reply says that the replica has stored its chunk or fragment. Otherwise records the failure.
     pub(super) fn record(
         &mut self,
         from: Replica,
@@ -149,11 +151,11 @@ impl StoreFailure {
 }
 
 impl Coordinator {
-    /// Stores a chunk on enough members (of each half, while its partition moves). Once `abandoned` is ready, it starts no further
-    /// attempt.
+    /// Stores a chunk on enough members of its partition, with retries. While the partition moves, that takes enough old members
+    /// and enough new ones. Starts no further attempt once `abandoned` completes.
     ///
     /// # Errors
-    /// If too few stored it in time, or before it was abandoned. Some may still hold it, so the caller should delete it.
+    /// If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should delete it.
     pub(super) async fn store_chunk(
         &self,
         mut outgoing: OutgoingChunk,
@@ -164,12 +166,14 @@ impl Coordinator {
         let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();
+
         loop {
             let turn = tokio::select! {
                 biased;
                 () = &mut abandoned => return Err(WriteError::NotEnoughReplicas(why)),
                 turn = budget.excluding(flow.storing.enter(chunk.len)) => turn,
             };
+
             let view = self.view().ok_or_else(|| {
                 WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
@@ -185,6 +189,7 @@ impl Coordinator {
                 turn.end(true);
                 return Ok(());
             };
+
             if failure.has_timed_out {
                 turn.time_out();
             } else {
@@ -196,6 +201,7 @@ impl Coordinator {
             if !failure.errors.is_empty() {
                 why = failure.errors.join("; ");
             }
+
             if failure.is_stale {
                 self.await_newer_layout(&place.view).await;
             }
@@ -225,6 +231,7 @@ impl Coordinator {
             self.inner.hints.chunk_missed(*replica, chunk, owner);
             tally.record(*replica, false);
         }
+
         let mut answers = self.send_copies(place, &asked, chunk, data, outgoing.is_sealed, owner);
         let (mut failure, mut until) = (StoreFailure::default(), round_deadline());
         while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
@@ -239,7 +246,7 @@ impl Coordinator {
                     self.let_straggle(chunk, owner, &late, answers);
                     return Ok(());
                 }
-                // The remaining answers tell whether a majority is full.
+                // The attempt has failed, and some disks are full. Wait briefly to learn whether a majority is.
                 Verdict::Impossible if (1..=recipients.len() / 2).contains(&failure.full.len()) => {
                     until = until.min(Instant::now() + STRAGGLER);
                 }
@@ -247,11 +254,12 @@ impl Coordinator {
                 Verdict::Pending => {}
             }
         }
+
         failure.is_full = failure.full.len() > recipients.len() / 2;
         Err(failure)
     }
 
-    /// Sends a chunk to each recipient. Those that do not store it get a hint.
+    /// Sends a chunk to each recipient. Records a hint for each that does not store it, so that it fetches the chunk later.
     fn send_copies(
         &self,
         place: &Place,
@@ -312,7 +320,8 @@ impl Coordinator {
         }
     }
 
-    /// Lets the transfers of a stored chunk to slow replicas finish if memory allows. Otherwise those replicas get a hint.
+    /// Lets the transfers to the `late` replicas finish in the background, after a majority has stored the chunk. If memory is
+    /// short, cancels them and records hints, so that those replicas fetch the chunk later.
     fn let_straggle(
         &self,
         chunk: ChunkRef,
@@ -323,6 +332,7 @@ impl Coordinator {
         if late.is_empty() {
             return;
         }
+
         if let Ok(permit) = self
             .inner
             .straggling
@@ -335,14 +345,16 @@ impl Coordinator {
             });
             return;
         }
+
         answers.abort();
         for replica in late {
             self.inner.hints.chunk_missed(*replica, chunk, owner);
         }
     }
 
-    /// Deletes chunks from all their replicas after `grace`. An offline replica is retried when it returns. Chunks that are still
-    /// missed (this process exits, or a node crashes during the grace period) name their owner, so garbage collection finds them.
+    /// Deletes chunks from all their replicas after `grace`. An offline replica is told when it returns. A deletion can still be
+    /// lost, if this process exits or a node crashes during the grace period. Garbage collection then finds the chunk, because
+    /// each chunk names its owner.
     pub fn delete_chunks(&self, chunks: Vec<ChunkRef>, grace: Duration) {
         if chunks.is_empty() {
             return;
@@ -351,6 +363,7 @@ impl Coordinator {
         self.inner.hints.forget_chunks(&chunks);
         // A chunk may still be on its way to its slowest replica: a deletion that overtakes it would leave it behind.
         let grace = grace.max(self.inner.options.call_timeout);
+
         let mut by_node: HashMap<_, Vec<_>> = HashMap::new();
         for chunk in chunks {
             let Some(place) = view.place_chunk(chunk.id) else {
@@ -361,6 +374,7 @@ impl Coordinator {
                 by_node.entry(node).or_default().push(entry);
             }
         }
+
         let grace_ms = u32::try_from(grace.as_millis()).unwrap_or(u32::MAX);
         for (node, chunks) in by_node {
             let coordinator = self.clone();

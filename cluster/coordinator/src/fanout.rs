@@ -2,7 +2,8 @@
 //!
 //! Each call runs to completion. A majority is enough to answer the client, but the other replicas must still get the write.
 //!
-//! A Read or a Prepare needs no more than a majority. A busy coordinator sends it to the others only if that is not enough.
+//! A Read or a Prepare needs only a majority. So a busy coordinator sends it to a majority first, and keeps the other replicas as
+//! *spares*. It asks the spares only if the first answers are late or decide nothing.
 
 use super::Coordinator;
 use super::view::Place;
@@ -25,24 +26,25 @@ pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 pub(super) struct Answers<R> {
     /// Boxed, because the channel allocates room for 32 answers at once.
     receiver: mpsc::UnboundedReceiver<Box<Answer<R>>>,
-    /// The tasks of calls that carry chunks. Other calls have none.
+    /// Handles that cancel the calls which carry chunks. Other calls cannot be cancelled.
     transfers: Vec<AbortHandle>,
-    /// Calls whose answers have not been taken.
+    /// The number of calls whose answers the caller has not taken yet.
     awaited: usize,
     reserve: Option<SpareReplicas>,
 }
 
-/// Replicas that have not been asked yet.
+/// The replicas that a request has left out so far, because it went to a majority first.
 struct SpareReplicas {
+    /// When to stop waiting for the first calls, and ask the spare replicas.
     due: Instant,
     /// The replicas that were asked first and have answered.
     heard: Vec<Replica>,
-    /// Closes when they all have answered.
+    /// Closes when all the replicas that were asked first have answered.
     first_calls: oneshot::Receiver<()>,
     ask: Box<AskReserve>,
 }
 
-/// Shared by the calls that go out before the reserve. The first to succeed notes its time.
+/// State shared by the calls that go out before any spare replica is asked. The first call to succeed records its latency.
 struct FirstCalls {
     _pending: oneshot::Sender<()>,
     coordinator: Coordinator,
@@ -50,7 +52,7 @@ struct FirstCalls {
     is_timed: AtomicBool,
 }
 
-/// Returns how many replicas it has asked.
+/// Sends the request to the spare replicas, given those that have answered so far. Returns the number of calls started.
 type AskReserve = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
 impl<R> Answers<R> {
@@ -63,25 +65,25 @@ impl<R> Answers<R> {
         }
     }
 
-    /// Gives the first calls at least until `due`.
+    /// Gives the replicas that were asked first at least until `due` to answer, before the spare replicas are asked.
     pub(super) fn postpone_reserve(&mut self, due: Instant) {
         if let Some(reserve) = &mut self.reserve {
             reserve.due = reserve.due.max(due);
         }
     }
 
-    /// If there is a reserve, waits until the other replicas have all answered, or are late. A caller that needs all their answers
-    /// then wakes once, not once for each. Call it only once.
+    /// Waits until the replicas that were asked first have all answered, or are late. A caller that needs all their answers then
+    /// wakes once, instead of once per answer. Returns at once if there are no spare replicas. Call this only once.
     pub(super) async fn wait_for_first_calls(&mut self) {
         if let Some(reserve) = &mut self.reserve {
-            // `next` tells the two outcomes apart.
+            // The result does not matter here: `next` finds out whether the replicas answered or were late.
             let _ = timeout_at(reserve.due, &mut reserve.first_calls).await;
         }
     }
 
-    /// The next answer; `None` when all have answered. Dropping the future loses nothing.
+    /// Waits for the next answer. Returns `None` when all replicas have answered. Cancel-safe.
     ///
-    /// Asks the reserve once the other replicas have all answered, or are late.
+    /// Asks the spare replicas once those that were asked first have all answered, or are late.
     pub(super) async fn next(&mut self) -> Option<Answer<R>> {
         if let Some(reserve) = &self.reserve
             && self.awaited > 0
@@ -103,13 +105,13 @@ impl<R> Answers<R> {
         answer
     }
 
-    /// Asks nobody else from now on. Returns how many answers are still to come.
+    /// Makes sure that no spare replica is asked from now on. Returns how many answers are still to come.
     pub(super) fn drop_reserve(&mut self) -> usize {
         self.reserve = None;
         self.awaited
     }
 
-    /// An answer that has already arrived.
+    /// Returns an answer that has already arrived, without waiting.
     pub(super) fn ready(&mut self) -> Option<Answer<R>> {
         self.receiver
             .try_recv()
@@ -117,7 +119,7 @@ impl<R> Answers<R> {
             .map(|answer| self.taken(*answer))
     }
 
-    /// Cancels the transfers of chunks that are still in progress. Neither the caller nor the watcher sees their answers.
+    /// Cancels the chunk transfers that are still in progress. Their answers reach neither the caller nor its `watch` callback.
     pub(super) fn abort(self) {
         for transfer in self.transfers {
             transfer.abort();
@@ -144,13 +146,13 @@ const ROUNDS_PER_TURN: usize = 256;
 /// How busy a coordinator is.
 #[derive(Default)]
 pub(super) struct Load {
-    /// Cloned once per operation in progress.
+    /// Each operation in progress holds a clone, so the reference count gives their number.
     operations: Arc<()>,
     rounds: AtomicUsize,
 }
 
 impl Load {
-    /// Counts an operation for as long as the result lives.
+    /// Counts an operation as in progress until the returned guard is dropped.
     pub(super) fn enter(&self) -> Arc<()> {
         Arc::clone(&self.operations)
     }
@@ -160,7 +162,7 @@ impl Load {
     }
 }
 
-/// How good a choice a replica is, best first.
+/// How far a replica is from this process. Nearer replicas sort first, and are preferred.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Distance {
     InProcess,
@@ -182,7 +184,8 @@ impl Coordinator {
         }
     }
 
-    /// The replicas of a place, and how many of them to ask at once: all, or a majority if this coordinator is busy.
+    /// Returns a partition's replicas, best first, and how many of them to ask at once: all, or a majority if this coordinator is
+    /// busy.
     pub(super) fn choose(&self, place: &Place, needs_all: bool) -> (Vec<(Replica, NodeId)>, usize) {
         let (mut recipients, load) = (place.recipients(), &self.inner.load);
         let (round, all) = (
@@ -193,10 +196,11 @@ impl Coordinator {
         if !needs_all && load.operations() >= self.inner.options.busy_from && !place.rule.is_joint()
         {
             count = place.rule.size().min(all);
-            // The same order in every partition.
+            // Sort by node, so that rounds in different partitions prefer the same nodes.
             recipients.sort_unstable_by_key(|(_, node)| *node);
             recipients.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
         }
+
         recipients.sort_by_key(|recipient| {
             let distance = self.distance(place, *recipient);
             (
@@ -208,7 +212,7 @@ impl Coordinator {
         (recipients, count)
     }
 
-    /// Sends a request without a payload to the first `count` recipients, and keeps the others in reserve.
+    /// Sends a request without a payload to the first `count` recipients. The others are spares, which are asked only if needed.
     pub(super) fn fan_out_first<C: Call>(
         &self,
         (recipients, count): (Vec<(Replica, NodeId)>, usize),
@@ -218,7 +222,7 @@ impl Coordinator {
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
         let ask = move |recipients: &[(Replica, NodeId)], held: Option<Arc<FirstCalls>>| {
             let request = |replica| (request(replica), Bytes::new());
-            // Each call drops its clone after it has delivered its answer.
+            // Each call drops its clone of `held` after delivering its answer. The last drop closes `first_calls`.
             let hold = move |_, reply: &Result<(C::Reply, Bytes), CallError>| {
                 if let (Some(calls), Ok(_)) = (&held, reply)
                     && !calls.is_timed.swap(true, Ordering::Relaxed)
@@ -230,6 +234,7 @@ impl Coordinator {
             coordinator.start_calls(Lane::Metadata, recipients, request, hold, &sender);
             recipients.len()
         };
+
         let (held, first_calls) = (count < recipients.len()).then(oneshot::channel).unzip();
         let held = held.map(|pending| FirstCalls {
             _pending: pending,
@@ -238,12 +243,13 @@ impl Coordinator {
             is_timed: AtomicBool::new(false),
         });
         let mut answers = Answers::new(receiver, ask(&recipients[..count], held.map(Arc::new)));
+
         answers.reserve = first_calls.map(|first_calls| SpareReplicas {
             due: Instant::now() + self.inner.row_latency.patience(),
             heard: Vec::new(),
             first_calls,
             ask: Box::new(move |heard| {
-                // If nobody has answered, this process may be the slow one.
+                // Mark a replica as late only if another has answered. If none has, this process may be the slow one.
                 let late = recipients[..count]
                     .iter()
                     .filter(|(replica, _)| !heard.is_empty() && !heard.contains(replica));

@@ -33,16 +33,16 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
 
-/// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
+/// A read gives up after this many attempts that find a damaged copy and no intact one. Trying longer rarely helps.
 const DAMAGED_ATTEMPTS_MAX: usize = 3;
 
-/// What to read.
+/// A request to read a range of one chunk.
 pub(super) struct ChunkRead {
     pub(super) chunk: ChunkRef,
-    /// Of the plaintext if there is a key, and of the stored bytes otherwise.
+    /// The wanted bytes: offsets in the plaintext if there is a `key`, and in the stored bytes otherwise.
     pub(super) range: Range<u32>,
     pub(super) key: Option<DataKey>,
-    /// If it is known, a replica that lacks the chunk gets a hint, and a lost chunk is reported.
+    /// The chunk's owner. If it is given, the read has missing copies repaired, and reports the chunk if it is lost.
     pub(super) owner: Option<Arc<ChunkOwner>>,
     /// Whether the caller only wants to know that the chunk is there.
     pub(super) is_probe: bool,
@@ -57,11 +57,13 @@ impl ChunkRead {
         }
     }
 
-    /// The wanted bytes, if a replica's answer is right. With a key, the tags decide. Without one, a whole chunk must match its
-    /// digest; a part of it was verified by the node against the disk's checksums, and by the transport.
+    /// Verifies the fetched `parts`, and returns the wanted bytes, or `None` if they are wrong.
+    ///
+    /// With a key, decryption authenticates the bytes. Without one, a whole chunk must match its digest. A partial range passes
+    /// unchecked, because the node has verified it against the disk's checksums, and the transport has protected it.
     pub(super) async fn verify(&self, parts: Vec<Bytes>) -> Option<Vec<Bytes>> {
         if let Some(key) = &self.key {
-            // This takes under a millisecond, and the bytes are in this thread's cache.
+            // Decrypt on this thread: it takes under a millisecond, and the bytes are in this core's cache.
             return open_parts(key, &self.chunk, &self.range, parts);
         }
         let (data, is_partial) = (join(parts), self.range != (0..self.chunk.len));
@@ -105,7 +107,7 @@ impl Coordinator {
     /// Starts to read bytes `range` of one chunk, as they are stored.
     ///
     /// # Errors
-    /// If no replica that answers has them intact.
+    /// If no replica that answers has those bytes intact.
     pub fn read_chunk(
         &self,
         chunk: ChunkRef,
@@ -162,13 +164,14 @@ impl Coordinator {
         }
     }
 
-    /// Reads a range of a chunk, in consecutive parts.
+    /// Reads a range of a chunk, with retries. Returns the bytes as consecutive buffers.
     async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Vec<Bytes>, ReadError> {
         let (chunk, range) = (read.chunk, &read.range);
         let (mut damage, mut was_missing) = (KnownDamage::default(), false);
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let flow = self.inner.flows.of(chunk);
         let mut damaged_attempts = 0;
+
         loop {
             let room = flow.fetching.enter(range.end - range.start);
             let turn = budget.excluding(room).await;
@@ -178,6 +181,7 @@ impl Coordinator {
             let place = view.place_chunk(chunk.id).ok_or_else(|| {
                 ReadError::Corrupt(format!("chunk {}: its pool is gone", chunk.id))
             })?;
+
             let slots = place.slots();
             let geometry =
                 code_of(&view.layout, chunk.id).and_then(|code| Geometry::new(chunk.len, code.k()));
@@ -198,6 +202,7 @@ impl Coordinator {
                 Ok(parts) => return Ok(parts),
                 Err(failures) => failures,
             };
+
             let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
             self.end_attempt(&mut budget);
             // The partition is moving: a newer layout says who holds the chunk now.
@@ -210,24 +215,30 @@ impl Coordinator {
             errors.sort_unstable();
             errors.dedup();
             let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
+
+            // Decide whether the chunk is lost, or another attempt may find it.
             if place.view.layout.lacks_class_of(chunk.id.0) {
-                // Another gateway wrote it using a newer layout, so these replicas were the wrong ones to ask.
+                // Another gateway wrote the chunk using a newer layout, so these replicas were the wrong ones to ask.
                 self.await_newer_layout(&place.view).await;
             } else if failures.iter().all(|it| it.cause == Cause::Missing) {
-                // In a pool, repair may have stored pieces where this attempt had looked, and then trimmed those that it had not.
+                // In a pool, look twice before calling the chunk lost. A concurrent repair may have added pieces where we had
+                // already looked, and then removed the pieces that we had not reached yet.
                 if slots.is_none() || was_missing {
                     return Err(ReadError::Corrupt(why));
                 }
                 was_missing = true;
                 continue;
             }
-            // As in `store_chunk`, a slow replica is not gone. One timeout would otherwise use up all the budget.
+
+            // Count a timeout as an answer, because a slow replica is not gone. One timeout would otherwise use up the time
+            // allowed for unreachable replicas.
             if any(Cause::TimedOut) {
                 budget.note_answers();
             }
             damaged_attempts += usize::from(any(Cause::Damaged));
             let is_hopeless = damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count();
-            // Jobs skip a lost chunk, but wait for one whose holder may return.
+            // Report `Corrupt` only if no replica can have an intact copy. Background jobs skip a corrupt chunk, but wait for one
+            // whose holder may return.
             if is_hopeless && failures.iter().all(FetchFailure::is_final) {
                 return Err(ReadError::Corrupt(why));
             }
@@ -237,7 +248,8 @@ impl Coordinator {
         }
     }
 
-    /// Reads from one replica, or from the next if that one fails or is slow. With `slots`, it is a pool's small chunk.
+    /// Reads from one replica's whole copy, and tries the next replica if that one fails or is slow. `slots` is given for a small
+    /// chunk in an erasure-coded pool, which only some members hold.
     async fn fetch_copy(
         &self,
         place: &Place,
@@ -261,6 +273,7 @@ impl Coordinator {
                 read_rank(chunk.id.0, recipient.0.disk),
             )
         });
+
         let ask = |recipient| self.fetch_from(place, recipient, read, &without);
         let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
         let hedge = &self.inner.flows.of(chunk).hedge;
@@ -269,7 +282,8 @@ impl Coordinator {
         Ok(parts)
     }
 
-    /// Call it only after a successful read, which shows that the chunk was not deleted.
+    /// Records hints, so that the `lacking` replicas fetch the chunk. Call this only after a successful read, which shows that
+    /// the chunk was not deleted.
     pub(super) fn hint_lacking(
         &self,
         read: &ChunkRead,
@@ -308,7 +322,8 @@ impl Coordinator {
         })
     }
 
-    /// Stored bytes of a chunk or fragment. If they bypass TLS, only their length has been checked.
+    /// Fetches a range of the stored bytes of a chunk or fragment from one replica. With `bypasses_tls`, only the length is
+    /// checked, so the caller must verify the bytes.
     pub(super) async fn fetch_range(
         &self,
         place: &Place,
@@ -336,6 +351,7 @@ impl Coordinator {
         } else {
             self.call(node, Lane::Chunks, request, Bytes::new()).await
         };
+
         let (cause, what) = match reply {
             Ok((FetchChunkReply::Found, data)) if data.len() == range.len() => return Ok(data),
             Ok((FetchChunkReply::Found, _)) => {
@@ -359,7 +375,9 @@ impl Coordinator {
                 (cause, error.to_string())
             }
         };
-        // A lost member stays in a pool's row until it has a successor, which may be never.
+
+        // Treat the piece on a member that is gone for good as missing, instead of waiting for it. The layout lists such a member
+        // of a pool until it has a successor, which may be never.
         let is_lost = matches!(cause, Cause::TimedOut | Cause::Other)
             && place.view.layout.pool_of(place.partition).is_some()
             && place.view.is_given_up(to);

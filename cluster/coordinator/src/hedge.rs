@@ -10,15 +10,17 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The least time that a replica gets for a small call.
+/// The least time that a replica gets for a small call, before another replica is asked too.
 pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(20);
 
-/// How long small calls take if they miss the cache. It rises quickly and falls slowly: an average would follow the hits.
+/// An estimate of how long small calls take when they miss the node's cache. The estimate rises quickly and falls slowly, because
+/// a plain average would be dominated by cache hits.
 #[derive(Default)]
 pub(super) struct TailLatency(Mutex<Duration>);
 
 impl TailLatency {
-    /// Note only answers that were used. Otherwise one slow replica would teach everybody to wait for it.
+    /// Records how long a call took. Record only calls whose answers were used, or one slow replica would make all reads wait
+    /// longer.
     pub(super) fn note(&self, took: Duration) {
         let mut tail = self.0.lock();
         let weight: u32 = if took > *tail { 2 } else { 32 };
@@ -31,13 +33,14 @@ impl TailLatency {
     }
 }
 
-/// Knows how long one kind of request takes. Under load all replicas are slow, and asking two would only add to it.
+/// Decides when to ask a second replica, from how long one kind of request usually takes. A fixed delay would not do: under load
+/// all replicas are slow, and asking two would only add to the load.
 #[derive(Default)]
 pub(super) struct Hedge {
-    /// A moving average over requests that succeeded.
+    /// The moving average of the time that successful requests took.
     usual: Mutex<Duration>,
-    /// Held by the one read that may ask a second replica while the first one's link is congested. If only that link is slow, the
-    /// read ends soon. If all are, more requests would only add to the traffic.
+    /// Lets only one read at a time ask a second replica because the link to its first is congested. If only that link is slow,
+    /// the read ends soon and releases this lock. If all links are slow, more requests would only add to the traffic.
     duplicate: tokio::sync::Mutex<()>,
 }
 
@@ -65,6 +68,7 @@ impl Hedge {
         let mut replicas = replicas.into_iter();
         let mut under_way = FuturesUnordered::new();
         let (mut errors, mut permits) = (Vec::new(), Vec::new());
+
         loop {
             let (now, asked) = (Instant::now(), replicas.next());
             under_way.extend(asked.map(&ask).map(|ask| async move { (now, ask.await) }));
@@ -84,7 +88,8 @@ impl Hedge {
         }
     }
 
-    /// Waits until it is time to ask another replica. The caller holds the result until its read ends.
+    /// Waits until it is time to ask another replica. On a congested link, returns a guard that keeps other reads from doing the
+    /// same. The caller holds the guard until its read ends.
     pub(super) async fn until_late(
         &self,
         asked_at: Instant,
@@ -114,7 +119,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_replica_is_overtaken_and_a_failing_one_is_skipped() {
         let hedge = Hedge::default();
-        // Waiting for a silent replica must not become what is usual.
+        // Repeat, to show that waiting for a silent replica does not lengthen the delay.
         for _ in 0..20 {
             let began = Instant::now();
             let ask = |reply: Option<Result<u8, u8>>| async move {

@@ -120,10 +120,10 @@ use tokio::time::Instant;
 use view::ClusterView;
 use window::Window;
 
-/// How a coordinator behaves. Plain values; [`Default`] is what a cluster runs with.
+/// The settings of a coordinator. [`Default`] gives the values that a real cluster runs with.
 #[derive(Clone, Debug)]
 pub struct CoordinatorOptions {
-    /// Bodies up to this many bytes ride with the Accept.
+    /// Bodies up to this many bytes are stored inline: in the key's row, instead of in chunks.
     pub inline_max_bytes: usize,
     /// A body is cut into chunks of this many bytes, at most [`ringfort_types::manifest::ChunkRef::PLAIN_MAX_BYTES`].
     pub chunk_bytes: usize,
@@ -131,12 +131,12 @@ pub struct CoordinatorOptions {
     pub chunks_in_flight: usize,
     /// The most memory for all bodies that are being read or written.
     pub body_memory_bytes: usize,
-    /// How long an operation may take, from its proposal on. Time on a slow link does not count.
+    /// How long an operation may take, counted from the start of its proposal. Time lost on a slow link does not count.
     pub operation_timeout: Duration,
-    /// How long a replica may work on one request, and how long its link may stand still.
+    /// How long a replica may work on one request, and how long its connection may go without progress.
     pub call_timeout: Duration,
-    /// How long the chunks of a replaced object are kept for reads in progress, and how long a download's hold lasts unless it
-    /// is renewed.
+    /// How long the chunks of a replaced object are kept for reads in progress. Longer downloads ask the nodes to keep their
+    /// chunks, and each such request lasts this long too.
     pub delete_grace: Duration,
     /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
@@ -144,9 +144,9 @@ pub struct CoordinatorOptions {
     pub busy_from: usize,
     /// How many versions or buckets garbage collection and `verify` list at once, 1 to 1,000.
     pub scan_page: usize,
-    /// The bytes per second to which a kind of background work slows down while clients are active.
+    /// The rate, in bytes per second, to which each kind of background work slows down while clients are active.
     pub background_floor_bytes_per_s: u64,
-    /// The zone that reads prefer. `None`: that of the node in this process, if there is one.
+    /// The zone that reads prefer. If `None`, they prefer the zone of the node in this process, if there is one.
     pub zone: Option<String>,
 }
 
@@ -182,7 +182,8 @@ struct Inner {
     layout_wanted: Arc<Notify>,
     view: Mutex<Option<Arc<ClusterView>>>,
     environment: Environment,
-    /// The earliest birth time for new operations: the highest birth bound that has refused one.
+    /// The earliest birth time (start time) that a new operation may get. Replicas refuse operations that were born before their
+    /// *birth bound*, and this is the highest bound that a refusal has reported.
     born_from: Mutex<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
@@ -212,20 +213,20 @@ struct Inner {
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
     md5_pool: Arc<md5_pool::Md5Pool>,
-    /// In pages.
+    /// Limits how many pages of listings are in flight.
     listing: Arc<Window>,
-    /// In entries of batches.
+    /// Limits how many entries of batch requests, such as `DeleteObjects`, are in flight.
     batching: Arc<Window>,
     inline_hedge: Hedge,
     list_hedge: Hedge,
-    /// Of the first answer in a round.
+    /// How long the first answer to a Read or Prepare takes.
     row_latency: TailLatency,
-    /// Of reads of inline bodies.
+    /// How long a read of an inline body takes.
     body_latency: TailLatency,
 }
 
 impl Coordinator {
-    /// A coordinator over a transport. `layout` is `None` until the cluster has formed.
+    /// Creates a coordinator that reaches the nodes through `transport`. `layout` holds `None` until the cluster has formed.
     #[must_use]
     pub fn new(
         transport: Arc<dyn Transport>,
@@ -241,6 +242,7 @@ impl Coordinator {
         let (clients, floor) = (Clients::default(), options.background_floor_bytes_per_s);
         let straggling_chunks = chunks::STRAGGLING_CHUNKS.max(2 * options.chunks_in_flight);
         let straggling_bytes = straggling_chunks * options.chunk_bytes;
+
         Self {
             inner: Arc::new(Inner {
                 transport,
@@ -286,19 +288,19 @@ impl Coordinator {
         }
     }
 
-    /// Time and randomness.
+    /// Returns the source of time and randomness.
     #[must_use]
     pub fn environment(&self) -> &Environment {
         &self.inner.environment
     }
 
-    /// Notified whenever there is a sign that a newer layout exists.
+    /// Returns a signal that fires whenever the coordinator sees a sign that a newer layout exists.
     #[must_use]
     pub fn layout_wanted(&self) -> Arc<Notify> {
         self.inner.layout_wanted.clone()
     }
 
-    /// The layout that requests are placed by; `None` until the cluster has formed.
+    /// Returns the current layout, or `None` until the cluster has formed.
     #[must_use]
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.inner.layout.borrow().clone()
@@ -317,19 +319,19 @@ impl Coordinator {
         known.is_ok_and(|known| known.is_ok())
     }
 
-    /// Bodies up to this many bytes ride with the Accept.
+    /// Returns the largest size, in bytes, at which a body is stored inline: in the key's row, instead of in chunks.
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
     }
 
-    /// The memory for the small buffers of all requests: those of HTTP, and inline bodies.
+    /// Returns the memory budget for the small buffers of all requests together: HTTP buffers and inline bodies.
     #[must_use]
     pub fn request_memory_bytes(&self) -> usize {
         self.inner.memory.requests_bytes()
     }
 
-    /// How many chunks a body may have in flight now, beside the one that its client sends or receives.
+    /// Returns how many chunks of a body may be in flight now, in addition to the chunk that its client is sending or receiving.
     fn chunks_in_flight(&self) -> usize {
         self.inner
             .memory
@@ -342,7 +344,7 @@ impl Coordinator {
         self.inner.options.scan_page
     }
 
-    /// A new operation, with `operation_timeout` as its time limit.
+    /// Starts a new operation, with `operation_timeout` as its time limit.
     #[must_use]
     pub fn operation(&self, invocation: Option<InvocationDigest>) -> OperationContext {
         OperationContext {
@@ -368,8 +370,9 @@ impl Coordinator {
         self.inner.batching.enter(1).await
     }
 
-    /// Records the birth bound that refused an operation. Clocks that ran ahead may have raised it past the current time, and it
-    /// never drops, so later operations are born no earlier than it.
+    /// Records that a replica refused an operation for being born (started) before `bound`. Later operations get a birth time of
+    /// at least `bound`. The clock alone is not enough: clocks that ran ahead may have pushed the bound into the future, and it
+    /// never drops.
     fn note_bound(&self, bound: Timestamp) {
         let mut born_from = self.inner.born_from.lock();
         *born_from = bound.max(*born_from);
@@ -396,10 +399,10 @@ impl Coordinator {
         futures_util::future::join_all(asked).await
     }
 
-    /// Sends one node an operator's request: about the node itself, not about rows or chunks.
+    /// Sends one node a request without a payload, such as a question about its status, and returns the reply.
     ///
     /// # Errors
-    /// If it does not answer, or refuses.
+    /// If the node does not answer, or refuses.
     pub async fn ask_node<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, CallError> {
         let reply = self.call(node, Lane::Metadata, request, Bytes::new()).await;
         reply.map(|(reply, _)| reply)
@@ -415,6 +418,7 @@ impl Coordinator {
         const CHANGE_WITHIN: Duration = Duration::from_secs(15);
         let layout = self.layout().ok_or("the cluster has not formed yet")?;
         let (control, _) = layout.control_ids();
+
         let (mut silent, mut may_be_made) = (Vec::new(), false);
         for node in control {
             let request = ChangeLayoutRequest {
@@ -450,13 +454,14 @@ impl Coordinator {
                 }
             }
         }
+
         Err(format!(
             "no node of the control set can change the layout: {}",
             silent.join("; ")
         ))
     }
 
-    /// Asks every node what it has collected; one that does not answer, or runs an older release, is left out.
+    /// Asks every node for the status of its garbage collection. Leaves out nodes that do not answer or run an older release.
     pub async fn garbage_statuses(&self) -> Vec<(NodeId, GarbageStatusReply)> {
         let replies = self.ask_all_nodes(&GarbageStatusRequest {}).await;
         let answered = replies.into_iter().map(|it| Some((it.0, it.1.ok()?)));
@@ -479,9 +484,10 @@ impl Coordinator {
         reply
     }
 
-    /// Like [`Self::call`], for a call that runs to its end whatever the caller does next. `done` must be quick.
+    /// Like [`Self::call`], but runs the call in the background and passes its result to `done`, which must be quick.
     ///
-    /// Only a call that carries a chunk can be cancelled, to free its memory. It gets a task, whose handle is returned.
+    /// Only a call that carries a chunk can be cancelled, to free its memory. Such a call runs in a task, whose handle is
+    /// returned.
     fn start_call<C: Call>(
         &self,
         node: NodeId,
@@ -494,6 +500,7 @@ impl Coordinator {
             let call = async move { done(coordinator.call(node, lane, request, payload).await) };
             return Some(tokio::spawn(Timeline::inherit(call)).abort_handle());
         }
+
         let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
         let timer = Timeline::current().and_then(|it| self.time(&request, Some(it)));
         let done = Box::new(move |outcome| {

@@ -1,10 +1,11 @@
 //! The total limit on memory for bodies on their way to or from clients (docs/internals/design/overload.md).
 //!
-//! One part is for the small buffers that every request has, and the rest is for chunks. A download that finds no memory goes on
-//! frame by frame. An upload waits in line, because tiny chunks would stay with its object.
+//! One part of the budget is for the small buffers that every request has, and the rest is for chunks. A download that finds no
+//! memory continues one frame at a time. An upload queues for memory instead, because its object would keep tiny chunks for good.
 //!
-//! The line always moves, whatever clients do. Whoever waits in it holds no chunk. An upload gives up the chunk that its client is
-//! slow to fill. Memory that cannot be taken back is *pinned*, and only part of the pool can be.
+//! The queue always moves, whatever clients do. An upload holds no chunk while it waits in the queue. An upload whose client is
+//! slow stores its partly filled chunk, and so frees its memory. Memory that cannot be reclaimed like that is *pinned*, and only
+//! part of the pool may be pinned.
 
 use crate::Coordinator;
 use bytes::Bytes;
@@ -15,44 +16,46 @@ use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// What a download gets even when no memory is left, and the least that an upload asks for.
+/// The buffer size that a download gets even when no memory is left, and the least that an upload asks for.
 pub(super) const SMALLEST_BUFFER_BYTES: usize = FRAME_BYTES as usize;
 const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
-/// 128 KiB for each of the 1,024 requests that a gateway admits.
+/// The cap on the small buffers of all requests: 128 KiB for each of the 1,024 requests that a gateway admits.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
-/// The least that an upload may read ahead of its MD5. Fewer uploads share the whole pool.
+/// The memory that each upload reserves for bytes that wait for their MD5. With few uploads, each may use a larger share of the
+/// read-ahead pool.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub(super) struct MemoryBudget {
     requests_bytes: usize,
-    /// Part of `requests_bytes`.
+    /// The memory for uploaded bytes that wait for their MD5. It is part of `requests_bytes`.
     read_ahead: Pool,
     chunks: Pool,
-    /// Counts the part of `chunks` that is pinned.
+    /// Limits how much of `chunks` is pinned, that is, held for as long as a slow client or peer takes.
     pinned: Pool,
-    /// For decoding when `chunks` is short. Its holders wait only for nodes.
+    /// A fallback for erasure decoding when `chunks` is exhausted. It always comes free, because decoding waits only for nodes,
+    /// never for clients.
     decoding: Pool,
-    /// How many uploads stand in line for `chunks`.
+    /// How many uploads are waiting for memory from `chunks`.
     waiting: watch::Sender<usize>,
 }
 
-/// Memory, until it is dropped.
+/// A share of the memory budget for bodies. Dropping it gives the memory back.
 pub struct Reservation {
-    /// The size of the buffer that it is for.
+    /// The size of the buffer that the holder may allocate.
     pub(super) bytes: usize,
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
-/// What an upload needs for its next chunk. Sizes count plaintext.
+/// An upload's request for the memory of its next chunk. All sizes are in bytes of plaintext.
 pub(super) struct ChunkDemand {
-    /// The size while memory is plentiful.
+    /// The chunk's size if memory is plentiful.
     pub(super) wanted: usize,
-    /// How much its client is likely to send soon. `None` before the first chunk.
+    /// How many bytes the client is likely to send soon. `None` before the first chunk.
     pub(super) pace: Option<usize>,
-    /// If the body can afford no more short chunks, the least size. The chunk is then pinned.
+    /// The chunk's minimum size, if it must not be cut short. Its memory is then pinned: other uploads cannot reclaim it.
     pub(super) least: Option<usize>,
-    /// The code, whose parity takes memory too.
+    /// The chunk's erasure code, whose parity fragments take memory too.
     pub(super) code: Option<Code>,
 }
 
@@ -77,17 +80,18 @@ impl MemoryBudget {
         self.requests_bytes
     }
 
-    /// What all uploads together may read ahead of their MD5.
+    /// Returns how many bytes of all uploads together may wait for their MD5.
     pub(super) fn read_ahead_bytes(&self) -> usize {
         self.read_ahead.bytes
     }
 
-    /// The most that transfers to slow replicas may keep.
+    /// Returns the most memory that transfers to slow replicas may hold after their chunks count as stored.
     pub(super) fn straggling_bytes_max(&self) -> usize {
         self.chunks.bytes / 2
     }
 
-    /// How many chunks a request may have in flight beside the one that its client sends or receives.
+    /// Returns how many chunks a request may have in flight, in addition to the chunk that its client is sending or receiving.
+    /// The number falls from `wanted` to 0 as memory fills up.
     pub(super) fn in_flight_max(&self, wanted: usize) -> usize {
         match self.chunks.free_eighths() {
             6.. => wanted,
@@ -97,7 +101,9 @@ impl MemoryBudget {
         }
     }
 
-    /// Lets an upload read ahead, unless too many do, or it would only wait for a chunk with more in hand.
+    /// Reserves memory for an upload to receive bytes faster than its MD5 is computed. Returns `None` if too many uploads do so
+    /// already. Also returns `None` if memory for chunks is scarce, because the upload would only hold more while it waits for
+    /// that.
     pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
         if self.chunks.free_eighths() < 2 {
             return None;
@@ -106,14 +112,14 @@ impl MemoryBudget {
         Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }
 
-    /// Reserves up to `wanted` bytes for a download. If it gives less, that is a whole number of frames.
+    /// Reserves up to `wanted` bytes for a download, without waiting. A smaller reservation is always a whole number of frames.
     pub(super) fn reserve_piece(&self, wanted: usize) -> Reservation {
         let bytes = wanted.min(match self.chunks.free_eighths() {
             4.. => wanted,
             3 => MEDIUM_BUFFER_BYTES,
             _ => SMALL_BUFFER_BYTES,
         });
-        // The rest is left to uploads that have to pin their chunks.
+        // Leave the last quarter of the pinned memory to uploads that have to pin their chunks.
         if self.pinned.free_eighths() >= 2
             && let permits @ [Some(_), Some(_)] =
                 [&self.pinned, &self.chunks].map(|pool| pool.try_take(footprint(bytes)))
@@ -123,7 +129,7 @@ impl MemoryBudget {
         Reservation::new(wanted.min(SMALLEST_BUFFER_BYTES), [None, None])
     }
 
-    /// Waits for the memory that decoding takes beyond a download's piece.
+    /// Waits for the extra memory that erasure decoding needs, on top of the download's own reservation.
     pub(super) async fn reserve_decoding(&self, bytes: usize) -> Reservation {
         let permit = match self.chunks.try_take(bytes) {
             Some(permit) => Some(permit),
@@ -132,7 +138,7 @@ impl MemoryBudget {
         Reservation::new(bytes, [permit, None])
     }
 
-    /// Memory for a chunk, if there is some now.
+    /// Reserves the memory for a chunk without waiting. Returns `None` if too little is free.
     pub(super) fn try_reserve_chunk(&self, demand: &ChunkDemand) -> Option<Reservation> {
         let pace = demand.pace.unwrap_or(usize::MAX);
         let bytes = demand.fit(match self.chunks.free_eighths() {
@@ -149,11 +155,11 @@ impl MemoryBudget {
         Some(Reservation::new(bytes, [pin, Some(permit)]))
     }
 
-    /// Stands in line for the memory of a chunk. The caller must hold no other chunk. Cancel-safe.
+    /// Waits in the queue for the memory of a chunk. The caller must hold no other chunk, or uploads could deadlock. Cancel-safe.
     pub(super) async fn reserve_chunk(&self, demand: &ChunkDemand) -> Reservation {
         let pace = demand.pace.unwrap_or(SMALL_BUFFER_BYTES);
         let bytes = demand.fit(pace.min(MEDIUM_BUFFER_BYTES));
-        // Only so much is sure to come free without the help of a client.
+        // Wait for no more than the memory that cannot be pinned. Only that is sure to come free if clients stall.
         let cost = demand
             .cost(bytes)
             .min(self.chunks.bytes - self.pinned.bytes);
@@ -166,7 +172,7 @@ impl MemoryBudget {
         Reservation::new(bytes, [pin, self.chunks.take(cost).await])
     }
 
-    /// Returns once an upload stands in line.
+    /// Waits until some upload is queueing for memory.
     pub(super) async fn until_contended(&self) {
         // The sender is part of `self`, so this cannot fail.
         let _ = self.waiting.subscribe().wait_for(|count| *count > 0).await;
@@ -174,7 +180,8 @@ impl MemoryBudget {
 }
 
 impl Coordinator {
-    /// Pinned memory for a buffer that a slow peer fills, if there is some now. One frame is always granted.
+    /// Reserves memory for a buffer that a slow peer may take long to fill. Returns `None` if too little is free now. A request
+    /// for at most one frame is always granted.
     #[must_use]
     pub fn try_reserve_buffer(&self, bytes: usize) -> Option<Reservation> {
         let memory = self.inner.memory.reserve_piece(bytes);
@@ -204,7 +211,7 @@ impl Pool {
         Self { free, bytes }
     }
 
-    /// Zero while anybody waits.
+    /// Returns how much of the pool is free, from 0 to 8 eighths. It is 0 while any caller waits for memory.
     fn free_eighths(&self) -> usize {
         self.free.available_permits() * 8 / self.bytes.max(1)
     }
@@ -214,7 +221,7 @@ impl Pool {
         permit.ok()
     }
 
-    /// Waits in order. Whoever asks for more than the pool has gets all of it.
+    /// Waits for `bytes` of memory, first come, first served. A request for more than the pool's size gets the whole pool.
     async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = bytes.min(self.bytes).try_into().ok()?;
         let permit = Arc::clone(&self.free).acquire_many_owned(bytes);

@@ -1,7 +1,8 @@
 //! One operation on one register: Prepare, decide, Accept, and repeat until there is an answer
 //! (docs/internals/design/register.md).
 //!
-//! The proposer in `ring` decides what may be answered. This module drives it.
+//! The `Proposer` state machine in `ring` decides what the client may be told. This module sends its messages, and feeds it the
+//! replies.
 
 mod accept;
 mod decide;
@@ -42,7 +43,8 @@ use unresolved::UnresolvedAccepts;
 /// How long to wait for the last answers when the others already suggest what to do.
 pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
 
-/// An operation's closure without its own types, so that a round is compiled once for all operations.
+/// The callback that decides how to change a register's value. It is a trait object, so that the proposal code is compiled once
+/// instead of once per caller.
 pub(crate) type Decide<'a, S> = dyn FnMut(Seen<'_, S>) -> Change<S, ()> + Send + 'a;
 
 /// A value to send: the encoded state and the inline body.
@@ -60,9 +62,10 @@ enum PendingOutcome<S> {
 }
 
 impl Coordinator {
-    /// Runs `decide` inside a round on the register and writes what it says, with retries until the deadline.
+    /// Changes a register: shows its current value to `decide`, and writes the value that `decide` returns. Retries until the
+    /// operation's deadline.
     ///
-    /// `decide` is called once per attempt, with the value that a majority's promises showed.
+    /// `decide` is called again in each attempt, with the newest value that a majority of the replicas has reported.
     ///
     /// # Errors
     /// [`WriteError::OutcomeUnknown`] if an Accept was sent and its outcome is unknown. Every other variant means that nothing
@@ -83,8 +86,8 @@ impl Coordinator {
             .await
     }
 
-    /// As [`Coordinator::propose`], but it goes on under a later generation if `follower` allows that. Otherwise, a new generation
-    /// leaves every write that is in flight without a known outcome.
+    /// Like [`Coordinator::propose`], but continues if the bucket's settings change (its generation rises), provided that
+    /// `follower` allows it. Without a follower, such a change leaves the outcome of a write in flight unknown.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -121,6 +124,7 @@ impl Coordinator {
         )
     }
 
+    /// Waits for this process's earlier writes to the row, and then runs attempts until there is an outcome or an error.
     pub(crate) async fn run_attempts<S: RegisterState>(
         &self,
         (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
@@ -133,11 +137,14 @@ impl Coordinator {
         };
         let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation, deadline)?;
+
         let outcome = loop {
             let mut failure = match round.attempt(decide).await {
                 Ok(done) => break done,
                 Err(failure) => failure,
             };
+
+            // If the bucket has changed in a way that does not affect this write, continue under its new generation.
             let is_stale = failure
                 .why
                 .is_some_and(|it| it.reason == Reason::Generation);
@@ -152,15 +159,17 @@ impl Coordinator {
                 break Err(error);
             }
         };
+
         if matches!(outcome, Err(WriteError::OutcomeUnknown(_))) {
-            // An undecided write must not surface weeks later, so settle it soon, no matter which replicas missed the Accept.
+            // The write may have reached only a minority, and a repair could make it visible weeks later. So settle the row soon,
+            // no matter which replicas missed the Accept.
             self.recheck_later(bucket, row);
         }
         outcome
     }
 }
 
-/// Moves the answer of a refusal out of `change`, into `refusal`.
+/// If `change` is a refusal, moves its answer into `refusal`. This erases the caller's type `R` from the change.
 fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S, ()> {
     match change {
         Change::Write {
@@ -191,6 +200,7 @@ fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S
     }
 }
 
+/// The state of one operation on one register, across all its attempts. Each attempt runs Prepare and Accept at a new ballot.
 struct Round<'a, S> {
     coordinator: &'a Coordinator,
     bucket: BucketRef,
@@ -198,23 +208,23 @@ struct Round<'a, S> {
     operation: &'a OperationContext,
     place: Place,
     proposer: Proposer<Bytes>,
-    /// Set for identity rounds, which have no operation of their own.
+    /// The fixed decision of an identity round, which writes the existing value again unchanged. `None` for a normal operation.
     identity: Option<Decision>,
-    /// The birth bound that an identity write carries.
+    /// The birth bound that an identity round sends with its Prepare. Replicas then refuse operations that began before it.
     bound: Option<Timestamp>,
     pending: PendingOutcome<S>,
-    /// What the Accepts of earlier attempts may have written and replaced. Their outcome is learnt later.
+    /// The new values that earlier attempts have sent. A later attempt may find that one of them was applied after all.
     sent: Vec<SentValue<S>>,
     shown: Option<PromisedValue>,
     /// The time of this attempt, by the replicas' clocks.
     clocks: ClockBounds,
     /// The next ballot must exceed this, as well as every ballot from this process's clock.
     past: Ballot,
-    /// Replicas whose promise reported a full disk.
+    /// The replicas that reported a full disk in this attempt's promises.
     full: Vec<Replica>,
-    /// Whether the new value must stay out of the reserve of full disks.
+    /// Whether the new value needs free space. If not, it may use the space that full disks reserve for deletions.
     needs_room: bool,
-    /// Promises that arrive after the majority's.
+    /// The remaining answers to the Prepare, after a majority has promised.
     late: Option<Answers<PrepareReply>>,
     /// Rows that must be written before the new value.
     rows: Vec<RowWrite>,
@@ -224,14 +234,14 @@ struct Round<'a, S> {
     /// Whether any attempt has read rows.
     has_read_rows: bool,
     unresolved: UnresolvedAccepts,
-    /// How far back the operation history of the last value seen reaches.
+    /// How far back the last value seen remembers operations: it has a record of each one that was applied above this ballot.
     since: Ballot,
     /// How many attempts have failed.
     retries: u32,
     budget: RetryBudget,
 }
 
-/// What the promises showed, as an identity write needs it.
+/// The newest value among the replicas' promises, with everything needed to write it again unchanged.
 #[derive(Clone)]
 struct PromisedValue {
     accepted: Ballot,
@@ -254,6 +264,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
             .ok_or_else(|| {
                 WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
+
         Ok(Self {
             coordinator,
             bucket,
@@ -291,7 +302,8 @@ impl<'a, S: RegisterState> Round<'a, S> {
         }
     }
 
-    /// How long to wait for the answers to a round. Near its end, the operation's time cuts a round short unless the link is slow.
+    /// Returns until when to wait for the answers to a Prepare or Accept. If the operation's own deadline is near, it cuts the
+    /// wait short, unless a slow link is the cause.
     fn attempt_deadline(&self) -> Instant {
         let deadline = self.budget.deadline();
         let is_near = deadline < Instant::now() + self.coordinator.inner.options.call_timeout;
@@ -307,6 +319,8 @@ impl<'a, S: RegisterState> Round<'a, S> {
         VoteSplit::new(ballot, majority, self.retries, Instant::now())
     }
 
+    /// Runs one attempt at a fresh ballot. Returns `Ok` with the operation's final result, or `Err` if only this attempt has
+    /// failed.
     async fn attempt(
         &mut self,
         decide: &mut Decide<'_, S>,
@@ -315,6 +329,8 @@ impl<'a, S: RegisterState> Round<'a, S> {
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
         self.proposer.start_in(self.place.rule.clone(), ballot);
+
+        // Prepare: collect a majority's promises, and with them the current value.
         let mut reached = Reachability::default();
         self.full.clear();
         match self.prepare(&mut reached).await {
@@ -329,6 +345,8 @@ impl<'a, S: RegisterState> Round<'a, S> {
         }
         self.hear_of_lower_floors().await;
         self.read_clocks(&reached).await?;
+
+        // Decide and Accept. The loop repeats if late promises change what is known about the current value.
         let mut settles_first = false;
         let step = loop {
             let (mut step, mut encoded) = match self.decide_with_rows(decide).await {
@@ -342,6 +360,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
                     }));
                 }
             };
+
             let rows = std::mem::take(&mut self.rows);
             if !rows.is_empty() {
                 match self.write_rows_first(rows).await {
@@ -353,6 +372,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
                     }
                 }
             }
+
             let Step::SendAccept(value) = step else {
                 self.withdraw();
                 break step;
@@ -365,14 +385,16 @@ impl<'a, S: RegisterState> Round<'a, S> {
                 Some(encoded) => break self.accept(value, encoded, &mut reached).await,
                 None => {
                     if !self.pass_over().await {
-                        // This attempt has sent no Accept. If the proposer recorded one, it errs on the safe side.
+                        // The inline body is unavailable, so this attempt sends no Accept. The proposer may have recorded one
+                        // already, which is safe: at worst, it reports the outcome as unknown.
                         break self.proposer.abandon();
                     }
                 }
             }
         };
+
         match step {
-            // The value found is chosen now, and the next attempt builds on it.
+            // This attempt has only got the existing value chosen. The next attempt writes the new value on top of it.
             Step::Done(Outcome::Settled(past)) if settles_first => {
                 Err(self.attempt_error(Step::Retry { past, why: None }, &reached))
             }
@@ -381,7 +403,8 @@ impl<'a, S: RegisterState> Round<'a, S> {
         }
     }
 
-    /// Finds out the replicas' time, if the operation may date or expire an object. Without it, the attempt ends.
+    /// Finds out the time by the replicas' clocks, if the operation may date or expire an object. Fails the attempt if no
+    /// majority reports its time.
     async fn read_clocks(&mut self, reached: &Reachability) -> Result<(), AttemptError> {
         if self.identity.is_some() || self.row.bucket == BucketId::SYSTEM {
             return Ok(());
@@ -396,7 +419,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
         Ok(())
     }
 
-    /// Each attempt uses the newest layout: it has its own ballot, and counts in only one epoch.
+    /// Switches to the newest layout. This is safe between attempts: each has its own ballot, and counts votes in only one epoch.
     fn refresh_place(&mut self) {
         let Some(view) = self.coordinator.view() else {
             return;

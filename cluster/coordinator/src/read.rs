@@ -1,5 +1,7 @@
-//! A linearizable read of one register (docs/internals/design/register.md): a majority on one ballot, or an identity
-//! round first.
+//! A linearizable read of one register (docs/internals/design/register.md).
+//!
+//! A read succeeds when a majority of the replicas reports the same ballot. If they keep disagreeing, the read first *settles*
+//! the register: it writes the newest value to a majority.
 
 use super::read_repair::RepairRound;
 use super::retry_budget::RetryBudget;
@@ -30,18 +32,22 @@ const STRAGGLER: Duration = Duration::from_millis(250);
 enum BodyFrom {
     Nobody,
     Nearest,
-    /// On a slow link, a busy row has changed again by the time a second request for its body arrives.
+    /// Every replica. This is for slow links, where a busy row would change again before a second request for its body arrived.
     All,
 }
 
 /// The result of one read round.
 enum Round {
     Agreed(AgreedValue),
+    /// A majority answered, but no majority holds the same ballot.
     Split,
+    /// No majority answered. Contains the errors of the calls.
     Impossible(String),
+    /// No majority agreed, and a replica refused because it knows another layout or bucket generation.
     Refused(Refusal),
 }
 
+/// The value that a majority of the replicas holds at one ballot.
 struct AgreedValue {
     ballot: Ballot,
     state: Option<Bytes>,
@@ -67,7 +73,8 @@ impl Coordinator {
         S::run_read(self, bucket, row, need).await
     }
 
-    /// As [`Coordinator::read`]. A body that is not required is empty if no replica can supply it.
+    /// Implements [`Coordinator::read`]. With [`BodyNeed::IfIntact`], returns an empty body if no replica can supply the real
+    /// one.
     pub(crate) async fn read_until_agreed<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -85,6 +92,7 @@ impl Coordinator {
         } else {
             BodyFrom::Nobody
         };
+
         while Instant::now() < budget.deadline() {
             let place = self
                 .view()
@@ -96,6 +104,7 @@ impl Coordinator {
                 .read_round(bucket, row, &place, body_from, is_retry)
                 .await;
             is_retry = true;
+
             let is_answered = !matches!(round, Round::Impossible(_));
             match round {
                 Round::Agreed(agreed) => {
@@ -114,7 +123,7 @@ impl Coordinator {
                     }
                     self.pause(20).await;
                 }
-                // Usually a write in flight, which an identity round would only hold up.
+                // Replicas usually disagree because a write is in flight. Let it finish, because settling would only delay it.
                 Round::Split if !has_split => {
                     has_split = true;
                     self.pause(10).await;
@@ -132,7 +141,8 @@ impl Coordinator {
                     last = why.into();
                 }
             }
-            // Noted last, so that the time spent acting on the answers does not count as silence.
+
+            // Record the answers only now, so that the time spent acting on them does not count as the replicas' silence.
             if is_answered {
                 self.end_attempt(&mut budget);
                 budget.note_answers();
@@ -299,7 +309,8 @@ impl Coordinator {
         })
     }
 
-    /// The row with its body, or `None` if no replica has that ballot any more.
+    /// Decodes the agreed value, and adds its inline body if that is wanted. Returns `None` if no replica can supply the body,
+    /// for example because the row has changed meanwhile.
     async fn with_body<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -316,6 +327,7 @@ impl Coordinator {
         if let Some(state) = &mut state {
             state.end_wait();
         }
+
         let len = state.as_ref().map_or(0, RegisterState::inline_len);
         let is_whole = |body: &Bytes| u64::try_from(body.len()).is_ok_and(|got| got == len);
         let mut body = Bytes::new();
@@ -331,7 +343,7 @@ impl Coordinator {
                     match Box::pin(fetch).await {
                         Some(found) => body = found,
                         None => {
-                            // Rows of hidden buckets are no versions.
+                            // The damage log is about object versions, and Ringfort's internal buckets hold none.
                             if rotten.is_some() && !row.bucket.may_use_reserve() {
                                 self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
                             }
@@ -341,6 +353,7 @@ impl Coordinator {
                 }
             }
         }
+
         Ok(Some(ReadRow {
             ballot: agreed.ballot,
             state,
@@ -363,6 +376,7 @@ impl Coordinator {
             .filter_map(|holder| Some((*holder, place.view.node(*holder)?)))
             .collect();
         holders.sort_by_key(|holder| self.distance(place, *holder));
+
         let ask = |(to, node): (Replica, NodeId)| async move {
             let request = place.read_request(to, bucket, row, true);
             let began = Instant::now();
@@ -378,6 +392,7 @@ impl Coordinator {
                 _ => Err(()),
             }
         };
+
         let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Metadata);
         self.inner
             .inline_hedge

@@ -1,7 +1,8 @@
-//! Read-repair: a replica that a read found behind gets what the majority has (docs/internals/design/repair.md).
+//! Read repair: when a read finds a replica that is behind, sends it the majority's value (docs/internals/design/repair.md).
 //!
-//! Runs in the background and is bounded: excess work is left to the next reader. The original Accept is replayed. If a replica's
-//! promise, horizon or floor refuses it, an identity round rewrites the value.
+//! Repairs run in the background and are bounded: excess work is left to the next reader. A repair first *replays* the original
+//! Accept, at its original ballot. If the replica no longer takes such a low ballot, an identity round writes the same value
+//! again at a new one.
 
 use super::fanout::{Answer, Answers};
 use super::view::Place;
@@ -23,14 +24,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tracing::debug;
 
-/// How long a write above the agreed ballot may stay in flight before we settle it.
+/// How long a write that only a minority holds gets to finish by itself, before a repair settles the row.
 const IN_FLIGHT: Duration = Duration::from_secs(2);
-/// How long a newer write, whose Prepare blocks a replay, gets to reach the replica itself.
+/// How long a repair waits after a replica has refused it. The usual cause is a newer write, which updates the replica anyway.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
 /// How many rows may wait for a recheck. Any more are left to the next reader.
 const RECHECKS_MAX: usize = 1_000;
 
-/// Rows to recheck shortly, each once.
+/// The rows that wait to be checked again shortly. A row waits at most once at a time.
 #[derive(Default)]
 pub(super) struct RecheckQueue {
     rows: Mutex<HashSet<RowKey>>,
@@ -53,7 +54,7 @@ impl RecheckQueue {
     }
 }
 
-/// A read that has been answered, with the replies so far and those still pending.
+/// A read on which a majority has agreed, with the replies so far and those still pending. They show which replicas need repair.
 pub(super) struct RepairRound {
     pub(super) agreed: Ballot,
     pub(super) highest: Option<Ballot>,
@@ -72,8 +73,9 @@ impl RepairRound {
         }
     }
 
-    /// Reads new answers, and returns whether all replicas have answered and none is behind or ahead. New members of a moving
-    /// partition are ignored: they copy everything anyway, and until then every read would rewrite its row for them.
+    /// Takes in the answers that have arrived, and returns whether all replicas have answered and none is behind or ahead.
+    /// `newcomers`, the new members of a moving partition, may be behind. They copy everything anyway, and until then every read
+    /// would trigger a repair.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
         while let Some(answer) = self.answers.ready() {
             self.take_in(answer);
@@ -85,11 +87,12 @@ impl RepairRound {
     }
 }
 
-/// What all replicas of a row hold.
+/// The ballots that the replicas of a row have reported.
 struct Survey {
     reader: Reader,
     highest: Ballot,
-    /// Set if the bucket has changed or been deleted. A request of an older generation must then leave its rows alone.
+    /// The bucket's newer generation, if the bucket has changed or been deleted. A request with an older generation must then
+    /// leave the bucket's rows alone.
     newer_generation: Option<Generation>,
 }
 
@@ -103,14 +106,14 @@ impl Survey {
     }
 }
 
-/// How the replay of an Accept went.
+/// The result of sending a value's original Accept again, to the replicas that missed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ReplayOutcome {
-    /// Every replica that answers has it, or a newer write has replaced it.
+    /// Every replica that answers has the value now, or a newer write has replaced it.
     Taken,
-    /// A replica refuses it under the register's rules and needs a ballot above this one, or the holder cannot supply it.
+    /// A replica demands a ballot above this one. The ballot is zero if instead the value could not be fetched from its holder.
     Refused(Ballot),
-    /// A full disk would not take it: rewriting it would not help.
+    /// A replica's disk is too full for the value, so a higher ballot would not help.
     NoRoom,
 }
 
@@ -131,6 +134,7 @@ impl Coordinator {
         let Ok(permit) = self.inner.repairs.clone().try_acquire_owned() else {
             return;
         };
+
         let (coordinator, row, place) = (self.clone(), row.clone(), place.clone());
         spawn_boxed(async move {
             let permit = permit;
@@ -138,7 +142,8 @@ impl Coordinator {
                 round.take_in(answer);
             }
             if round.highest > Some(agreed) {
-                // Usually a write in flight. One that was cut short must not surface weeks later.
+                // A replica is ahead, usually because a write is in flight. Check again later: if that write was interrupted, it
+                // must be decided soon instead of surfacing weeks later.
                 drop(permit);
                 coordinator.recheck_later(bucket, &row);
                 return;
@@ -165,6 +170,7 @@ impl Coordinator {
             let permit = coordinator.inner.repairs.clone().acquire_owned().await;
             coordinator.inner.rechecks.end(&row);
             let Ok(_permit) = permit else { return };
+
             let Some((_, now)) = coordinator.survey(bucket, &row).await else {
                 return;
             };
@@ -179,8 +185,8 @@ impl Coordinator {
         });
     }
 
-    /// Rewrites a row whose body one replica cannot read, which repairs that copy too. A replay would not help, because the
-    /// replica already has that ballot.
+    /// Repairs a replica that cannot read a row's inline body, by writing the row again at a new ballot in the background.
+    /// Resending the original Accept would not help, because the replica already has that ballot.
     pub(super) fn rewrite_later(&self, bucket: BucketRef, row: &RowKey) {
         let Ok(permit) = self.inner.repairs.clone().try_acquire_owned() else {
             return;
@@ -231,7 +237,7 @@ impl Coordinator {
         Some((place, survey))
     }
 
-    /// Reads a row from all its replicas and repairs those that lag, or settles it.
+    /// Reads a row from all its replicas, and repairs those that lag. If a write is undecided, gets a value chosen instead.
     ///
     /// # Errors
     /// If the replicas do not answer: try again later.
@@ -248,17 +254,18 @@ impl Coordinator {
             if bucket.partition.is_none() {
                 return Ok(RepairOutcome::Whole);
             }
-            // This is a node's own job. It does not track buckets, and serves no request that was checked against an older
-            // generation.
+            // Only a node's own jobs name a partition. They can adopt the newer generation, because they do not track buckets,
+            // and serve no request that was checked against the older one.
             bucket.generation = newer;
             (place, survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
             if survey.newer_generation.is_some() {
                 return Err(ReadError::BucketChanged);
             }
         }
+
         match survey.reader.reading() {
-            // A write reached only a minority. Decide it now, so that it cannot surface weeks later. Always rewrite: the majority
-            // that promises may not include the minority's value.
+            // A write reached only a minority. Decide it now, so that it cannot surface weeks later. Force a rewrite: if the
+            // majority that promises does not include that minority, the row would look settled already.
             Reading::Agreed(agreed) if survey.highest > agreed => {
                 self.rewrite(bucket, row, true).await?;
                 Ok(RepairOutcome::Whole)
@@ -274,8 +281,8 @@ impl Coordinator {
         }
     }
 
-    /// Rewrites a row unchanged on all its replicas, to repair one that can no longer read the body. A replay would not help,
-    /// because that replica already has the ballot. `held` is the bucket generation to try first.
+    /// Writes a row again unchanged on all its replicas, to repair one that can no longer read the inline body. Resending the
+    /// original Accept would not help, because that replica already has the ballot. `held` is the bucket generation to try first.
     ///
     /// # Errors
     /// If no majority answers, or no replica that answers can read the body: try again later.
@@ -304,6 +311,8 @@ impl Coordinator {
         Ok(survey.newer_generation)
     }
 
+    /// Brings the replicas that are behind up to the `agreed` value: by replaying its Accept, or else by writing it at a new
+    /// ballot.
     async fn mend(
         &self,
         bucket: BucketRef,
@@ -322,11 +331,14 @@ impl Coordinator {
             ReplayOutcome::NoRoom => return RepairOutcome::NoRoom,
             ReplayOutcome::Refused(past) => past,
         };
+
         let now = Timestamp::from_ms(self.environment().now_ms());
         if past.time <= now.plus_ms(Clock::REACH_MS) {
-            // Usually refused because the next write's Prepare has already arrived. That write repairs the replica anyway.
+            // The usual cause of the refusal is the Prepare of a newer write. Wait, because that write repairs the replica
+            // anyway.
             tokio::time::sleep(NEWER_WRITE).await;
         }
+
         let Some((_, survey)) = self.survey(bucket, row).await else {
             return RepairOutcome::Whole;
         };
@@ -369,7 +381,8 @@ impl Coordinator {
         }
     }
 
-    /// Replays the Accept that the holder has. A value that needs space is neither fetched for full disks nor sent to them.
+    /// Fetches the value at `ballot` from `holder`, and sends it to the replicas `behind` as an Accept at that same ballot. A
+    /// value that needs space is neither fetched for full disks nor sent to them.
     async fn replay(
         &self,
         bucket: BucketRef,
@@ -383,7 +396,7 @@ impl Coordinator {
             return ReplayOutcome::Refused(Ballot::ZERO);
         };
         let health = &self.inner.health;
-        // The system's own registers are small and few.
+        // Even full disks get the rows of the system bucket, which are small and few.
         let is_full =
             |replica: &Replica| row.bucket != BucketId::SYSTEM && health.is_full(replica.disk);
         let wants_body = !behind.iter().all(is_full);
@@ -398,6 +411,7 @@ impl Coordinator {
             // The row has changed since, and that write went to all replicas.
             return ReplayOutcome::Taken;
         };
+
         let Some(body_len) = inline_len(row, &state) else {
             return ReplayOutcome::Refused(Ballot::ZERO);
         };
@@ -406,9 +420,10 @@ impl Coordinator {
             return ReplayOutcome::NoRoom;
         }
         if body.len() != body_len {
-            // The holder cannot read its own body: an identity round takes it from another.
+            // The holder cannot read its copy of the body. The caller then rewrites the row, which fetches the body elsewhere.
             return ReplayOutcome::Refused(Ballot::ZERO);
         }
+
         let claim = Claim {
             epoch: place.epoch,
             generation: bucket.generation,
@@ -446,7 +461,7 @@ impl Coordinator {
                     health.note_full(replica.disk);
                     replayed = replayed.or(ReplayOutcome::NoRoom);
                 }
-                // Unreachable: left to the next reader.
+                // The replica is unreachable. Leave its repair to the next reader.
                 Err(_) => {}
             }
         }

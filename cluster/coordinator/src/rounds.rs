@@ -1,5 +1,5 @@
-//! Entry points of reads and proposals that are not generic. Through them, this crate compiles the rounds once for each kind of
-//! register. A generic entry point would make every calling crate compile them again.
+//! Non-generic entry points for reads and proposals. With them, this crate compiles that code once for each kind of register. A
+//! generic entry point would make every calling crate compile it again.
 
 use crate::propose::Decide;
 use crate::{
@@ -11,7 +11,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, PartState};
 
-/// The rounds on registers with this state.
+/// Runs reads and proposals on registers whose value has this type.
 pub trait Rounds: Sized {
     /// See [`Coordinator::read`].
     fn run_read<'a>(

@@ -10,23 +10,24 @@ use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::id::BucketId;
 
-/// The inline limit of a bucket whose shards cover the disks unevenly. A smaller chunk would cost more than it moves.
+/// The size limit for inline bodies in a bucket whose shards cover the disks unevenly. For smaller bodies, the overhead of a
+/// chunk would outweigh the bytes that it spreads.
 const UNEVEN_INLINE_MAX_BYTES: usize = 4 * 1024;
-/// Shards cover the disks evenly if no disk has more than this percentage of its share.
+/// A bucket's shards count as covering the disks evenly if no disk has more than this percentage of its fair share.
 const EVEN_PERCENT: usize = 125;
-/// How many shards are placed, over all the ids that are tried for a new bucket.
+/// Limits the search for a new bucket's id: the number of ids tried, times the bucket's shards, is at most this.
 const PLACEMENTS_MAX: u16 = 8_192;
 const CACHED_LIMITS_MAX: usize = 4_096;
 
 /// How a layout divides new `STANDARD` chunks among its disks.
 pub struct DiskShares {
-    /// The partitions of each disk, by its index.
+    /// The number of partitions on each disk, by the disk's index in the layout.
     partitions: Vec<usize>,
     total: usize,
 }
 
 impl DiskShares {
-    /// The shares in `layout`. The other methods must get the same layout.
+    /// Computes the shares in `layout`. The other methods must be given the same layout.
     #[must_use]
     pub fn new(layout: &Layout) -> Self {
         let home = layout.home_for(None);
@@ -44,7 +45,7 @@ impl DiskShares {
         Self { partitions, total }
     }
 
-    /// How many members the partitions for these chunks have in all.
+    /// Returns the total number of members over all the partitions that take new `STANDARD` chunks.
     #[must_use]
     pub const fn members(&self) -> usize {
         self.total
@@ -56,7 +57,8 @@ impl DiskShares {
         amount * self.partitions[disk] as u128 / self.total.max(1) as u128
     }
 
-    /// The inline limit of a bucket, given that of buckets whose shards cover the disks evenly.
+    /// Returns a bucket's size limit for inline bodies: `usual` if its shards cover the disks evenly, and a lower limit
+    /// otherwise.
     #[must_use]
     pub fn inline_max(&self, layout: &Layout, id: BucketId, shards: u16, usual: usize) -> usize {
         if self.fullest_percent(layout, id, shards) <= EVEN_PERCENT {
@@ -66,7 +68,7 @@ impl DiskShares {
         }
     }
 
-    /// The id near `random` whose shards cover the disks most evenly.
+    /// Tries variations of the id `random`, and returns the one whose shards cover the disks most evenly.
     #[must_use]
     pub fn best_id(&self, layout: &Layout, random: BucketId, shards: u16) -> BucketId {
         let mut best = (usize::MAX, random);
@@ -83,7 +85,7 @@ impl DiskShares {
         best.1
     }
 
-    /// How many of a bucket's rows the fullest disk holds, in percent of its share.
+    /// Returns how much of a bucket's rows the most loaded disk holds, as a percentage of that disk's fair share.
     fn fullest_percent(&self, layout: &Layout, id: BucketId, shards: u16) -> usize {
         let count = layout.standard_partitions();
         let partitions = (0..shards).map(|shard| partition_of_shard(id.0, Shard(shard), count));
@@ -106,7 +108,7 @@ fn disks_of(
 }
 
 impl Coordinator {
-    /// New bodies of this bucket are stored in their rows up to this many bytes.
+    /// Returns the largest size, in bytes, at which a new body of this bucket is stored inline in its row.
     #[must_use]
     pub fn inline_max_of(&self, bucket: BucketRef) -> usize {
         let usual = self.inline_max();

@@ -26,7 +26,8 @@ pub(super) struct ClusterView {
     /// The nodes in this process's zone.
     neighbours: BTreeSet<NodeId>,
     shares: OnceLock<DiskShares>,
-    /// By a bucket's id and number of shards. Computing one places all its shards.
+    /// Caches each bucket's size limit for inline bodies, by bucket id and shard count. Computing a limit is slow, because it
+    /// locates every shard.
     pub(super) inline_limits: Mutex<BTreeMap<([u8; 16], u16), usize>>,
     first_used: Instant,
 }
@@ -41,7 +42,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// `None` unless the partition is erasure-coded.
+    /// Returns which member holds which fragment, or `None` if the partition is not erasure-coded.
     pub(super) fn slots(&self) -> Option<Slots> {
         self.view.layout.slots(self.partition)
     }
@@ -55,7 +56,7 @@ impl Place {
             .collect()
     }
 
-    /// Asks one member for a row.
+    /// Builds the request that reads a row from the member `to`.
     pub(super) fn read_request(
         &self,
         to: Replica,
@@ -106,7 +107,8 @@ impl ClusterView {
         !self.neighbours.is_empty() && !self.neighbours.contains(&node)
     }
 
-    /// Whether a replica is gone for good. One on a node that is out may still return.
+    /// Whether a replica is gone for good. A replica does not count as gone if only its node is marked out, because the node may
+    /// return.
     pub(super) fn is_given_up(&self, replica: Replica) -> bool {
         self.layout.disk(replica.disk).is_none_or(|(_, disk)| {
             disk.standing == DiskStanding::Out || replica.joined <= disk.given_up
@@ -150,7 +152,7 @@ fn partition_of_shard(bucket: BucketId, shard: Shard, layout: &Layout) -> Partit
 }
 
 impl Coordinator {
-    /// Who owns the chunks of a body of a key.
+    /// Builds the owner record that is stored with each chunk of a body. Garbage collection uses it to find the chunk's key.
     ///
     /// # Errors
     /// If the cluster has not formed yet.
@@ -173,7 +175,7 @@ impl Coordinator {
         })
     }
 
-    /// The newest layout, ready for use; `None` until the cluster has formed.
+    /// Returns the newest layout with its lookup tables, or `None` until the cluster has formed.
     pub(super) fn view(&self) -> Option<Arc<ClusterView>> {
         let layout = self.inner.layout.borrow().clone()?;
         let mut cached = self.inner.view.lock();
@@ -183,6 +185,7 @@ impl Coordinator {
         {
             return Some(view.clone());
         }
+
         let mut nodes = layout.nodes.iter();
         let local = nodes.find(|node| self.inner.transport.is_local(node.id));
         let zone = (self.inner.options.zone.as_ref()).or(local.map(|node| &node.zone));
@@ -195,10 +198,10 @@ impl Coordinator {
         Some(view)
     }
 
-    /// A replica is in another epoch: asks for a newer layout and waits a little for it.
+    /// Asks for a newer layout than `known`, and waits a little for it. Call this when a replica reports another epoch.
     ///
-    /// Just after a change, it is more likely the replica that is behind, by an fsync or two, and no newer layout will come. So the
-    /// wait is only as long as `known` is old, which doubles it with each attempt.
+    /// Just after a layout change, the replica is more likely to be behind than we are, by an fsync or two, and no newer layout
+    /// will come. So the wait is limited to the age of `known`: it starts short, and doubles with each attempt.
     pub(super) async fn await_newer_layout(&self, known: &ClusterView) {
         let most = known
             .first_used
@@ -207,7 +210,7 @@ impl Coordinator {
         self.await_newer_layout_for(known, most).await;
     }
 
-    /// Like [`Self::await_newer_layout`], for a caller that has only a few attempts.
+    /// Like [`Self::await_newer_layout`], but waits up to `most`. This suits a caller that has only a few attempts.
     pub(super) async fn await_newer_layout_for(&self, known: &ClusterView, most: Duration) {
         self.inner.layout_wanted.notify_one();
         let mut layout = self.inner.layout.clone();

@@ -1,6 +1,6 @@
-//! Congestion control. Work that the nodes have no capacity for waits here in order, where no timeout runs.
+//! Congestion control. Work that the nodes have no capacity for waits in a queue here, where it cannot time out.
 //!
-//! Otherwise it would queue at the nodes until it times out, and its retries would add to the load.
+//! Otherwise the work would queue at the nodes until it timed out, and its retries would add to the load.
 
 use parking_lot::Mutex;
 use ringfort_wire::timeline::Wait;
@@ -9,28 +9,29 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-/// The size settles where a turn takes this long on average: a tenth of a call's timeout.
+/// A window adjusts its size so that a piece of work takes this long on average: a tenth of a call's timeout.
 const LATENCY_GOAL: Duration = Duration::from_millis(500);
-/// Below its initial size, it settles where a turn takes this long. Slow disks need work in parallel, but it must not time out.
+/// A window shrinks below its initial size only if work takes longer than this. Slow disks need several requests in parallel, but
+/// not so many that they time out.
 const LATENCY_GOAL_WHEN_SMALL: Duration = Duration::from_secs(2);
-/// A window shrinks to this share of its initial size at most: one chunk.
+/// A window's minimum size, as a fraction of its initial size. For chunk transfers, that is one chunk.
 const SHARE_MIN: f64 = 0.125;
-/// A full window doubles after this long without a success, unless data is moving. Calls to stalled disks must not keep the others
-/// waiting, and in an outage every client must get its error.
+/// A full window doubles its size after this long without a success, unless a congested link explains the delay. Calls to stalled
+/// disks must not keep other calls waiting, and in an outage every client must get its error.
 const STALL: Duration = Duration::from_secs(2);
-/// A size that has not been needed for this long is out of date.
+/// A window that has been less than half full for this long goes back towards its initial size.
 const FORGET: Duration = Duration::from_secs(10);
 
-/// Limits how much of one kind of work is in flight. The unit is the caller's.
+/// Limits how much of one kind of work is in flight. The caller chooses the unit, such as bytes or pages.
 pub(super) struct Window {
-    /// Held by the first in line. The lock is fair.
+    /// The queue of waiting callers. The first holds this lock, which is fair, and the others wait for it.
     line: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     freed: Notify,
     is_link_congested: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// Room in a window, until it is ended or dropped.
+/// Permission to run one piece of work under congestion control. Ending or dropping the permit makes room for other work.
 pub struct WindowPermit {
     window: Arc<Window>,
     weight: f64,
@@ -40,7 +41,7 @@ pub struct WindowPermit {
 struct State {
     size_initial: f64,
     size: f64,
-    /// A sum of whole numbers, so it is exact.
+    /// The total weight of the work in flight. Weights are whole numbers, so rounding errors cannot build up.
     in_flight: f64,
     stalls_at: Instant,
     /// When the window was last at least half full.
@@ -49,7 +50,7 @@ struct State {
 }
 
 impl State {
-    /// Admits work, or says when to ask again at the latest.
+    /// Admits work of this weight. If the window is full, returns the time at which to try again even if no work has ended.
     fn admit(
         &mut self,
         weight: f64,
@@ -61,6 +62,7 @@ impl State {
         } else if now >= self.used_at + FORGET {
             self.size = self.size_initial.max(2.0 * self.in_flight);
         }
+
         if self.in_flight == 0.0 {
             self.stalls_at = now + STALL;
         }
@@ -70,6 +72,7 @@ impl State {
             }
             self.stalls_at = now + STALL;
         }
+
         if self.in_flight >= self.size {
             return Err(self.stalls_at);
         }
@@ -82,13 +85,13 @@ impl State {
         let towards = |goal| self.size + weight * (1.0 - took.div_duration_f64(goal));
         let floor = towards(LATENCY_GOAL_WHEN_SMALL)
             .clamp(self.size_initial * SHARE_MIN, self.size_initial);
-        // Quick turns in a window that is mostly empty say nothing about a larger one.
+        // Grow to at most twice the work in flight. Quick answers in a mostly empty window do not show that more would fit.
         self.size = towards(LATENCY_GOAL)
             .min(self.size.max(2.0 * self.in_flight))
             .max(floor);
     }
 
-    /// Halves the size, once for all the turns that were in flight together.
+    /// Halves the size after a timeout. Work that began before the last halving is ignored, so a burst of timeouts counts once.
     fn note_timeout(&mut self, began: Instant, now: Instant) {
         if began >= self.halved_at {
             self.size = (self.size / 2.0).max(self.size_initial * SHARE_MIN);
@@ -98,7 +101,7 @@ impl State {
 }
 
 impl Window {
-    /// A window of its initial size.
+    /// Creates a window with the initial size `size`.
     pub(super) fn new(
         size: u32,
         is_link_congested: impl Fn() -> bool + Send + Sync + 'static,
@@ -131,7 +134,7 @@ impl Window {
         {
             return turn;
         }
-        // A task stands in line, because a caller that stopped polling would hold up everyone behind it.
+        // Wait in a separate task, because a caller that stopped polling would hold up everyone behind it in the queue.
         let (window, (mut sender, admitted)) = (Arc::clone(self), oneshot::channel());
         tokio::spawn(async move {
             tokio::select! {
@@ -171,7 +174,7 @@ impl Window {
 }
 
 impl WindowPermit {
-    /// Ends work that timed out at the nodes, which may have been given too much.
+    /// Ends work that has timed out, and shrinks the window, because the nodes may be overloaded.
     pub(super) fn time_out(self) {
         self.window
             .state
@@ -179,7 +182,7 @@ impl WindowPermit {
             .note_timeout(self.began, Instant::now());
     }
 
-    /// A failure does not adjust the window, because it may have any cause.
+    /// Ends the work. A success adjusts the window by the time that it took. A failure does not, because it may have any cause.
     pub fn end(self, is_success: bool) {
         if is_success {
             let now = Instant::now();
@@ -205,7 +208,7 @@ mod tests {
 
     const CHUNK_BYTES: u32 = 4 << 20;
 
-    /// How many chunks fit now.
+    /// Returns how many chunks the window admits now.
     fn room(window: &Arc<Window>) -> usize {
         let enter = || window.enter(CHUNK_BYTES).now_or_never();
         let held: Vec<_> = std::iter::from_fn(enter).take(10_000).collect();

@@ -9,7 +9,8 @@ use std::ops::Range;
 
 const SEALED_FRAME: usize = sealed_len(FRAME_BYTES) as usize;
 
-/// Bytes `range` of the plaintext. `None` unless the parts are exactly the frames that hold it.
+/// Decrypts `parts`, and returns bytes `range` of the chunk's plaintext. Returns `None` unless the parts together are exactly the
+/// intact frames that hold the range.
 pub(crate) fn open_parts(
     key: &DataKey,
     chunk: &ChunkRef,
@@ -26,7 +27,7 @@ pub(crate) fn open_parts(
     (start == range.end).then_some(plain)
 }
 
-/// The bytes of `parts`, in runs of whole frames.
+/// Regroups the bytes of `parts` so that no frame is split between two buffers.
 fn cut_between_frames(parts: Vec<Bytes>) -> Vec<Bytes> {
     let (mut runs, mut spanning) = (Vec::new(), BytesMut::new());
     let mut parts = parts.into_iter().peekable();

@@ -1,4 +1,5 @@
-//! Writes and reads the chunks of erasure-coded pools. The plans decide, and the drivers beside them send the requests.
+//! Writes and reads the chunks of erasure-coded pools. `read_plan` and `write_plan` decide what to request, without IO. `read`
+//! and `write` send those requests.
 
 pub(super) mod frames;
 mod parity;

@@ -1,4 +1,5 @@
-//! Decodes a sample of a chunk from its parity. Healthy reads never touch parity, and a scrub only shows that it is as it was written.
+//! Checks a chunk's parity by decoding a sample from it. Nothing else would notice parity that was computed wrongly: healthy
+//! reads do not need it, and a scrub only shows that it has not changed since it was written.
 
 use super::read::piece_id;
 use crate::Coordinator;
@@ -12,11 +13,12 @@ use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 
-/// How much of each fragment is read. The sample is its end, where SIMD code handles the remainder.
+/// How many bytes are read from the end of each fragment. The end is where SIMD code must handle a partial vector.
 const SAMPLE_BYTES: u32 = 4 << 10;
 
 impl Coordinator {
-    /// Whether a sample of a chunk's parity decodes to its data. `None` if the chunk is not coded, or if only k fragments answer.
+    /// Returns whether a sample of a chunk's parity decodes to its data. Returns `None` if the chunk is not erasure-coded, or if
+    /// too few fragments answer to leave one for comparison.
     #[boxed]
     pub async fn check_parity(&self, chunk: ChunkRef) -> Option<bool> {
         let view = self.view()?;
@@ -30,9 +32,10 @@ impl Coordinator {
             .filter(|slot| self.inner.health.is_serving(&place.view, slot.replica))
             .map(|slot| (slot.replica, slot.index, geometry.clip(slot.index, &sample)))
             .collect();
+
         let reads = reads.into_iter().map(|(replica, index, range)| async move {
             let id = piece_id(chunk.id, Held::Fragment(index));
-            // Sweeps and scrubs report a fragment that is missing or damaged.
+            // Ignore a fragment that is missing or damaged: sweeps and scrubs report those.
             let fetched = self.fetch_range(place, replica, id, range, false).await;
             Some((index, fetched.ok()?))
         });

@@ -1,7 +1,7 @@
 //! Carries out a [`ReadPlan`]: one attempt to read a range of a coded chunk.
 //!
-//! Only the result can be verified, so wrong bytes do not tell who sent them. Each sender then checks its own piece, and the next
-//! attempt does without the damaged ones.
+//! Only the assembled result can be verified, so a wrong result does not show which piece was bad. Each sender is then asked to
+//! check its own piece, and the next attempt avoids the damaged pieces.
 
 use super::read_plan::{ReadPlan, Source};
 use crate::fetch::{Cause, ChunkRead, FetchFailure};
@@ -25,19 +25,21 @@ use tracing::warn;
 /// What the earlier attempts of a read have found out.
 #[derive(Default)]
 pub(crate) struct KnownDamage {
-    /// From then on, pieces travel inside TLS, and their nodes check them against the disk's checksums.
+    /// Whether an attempt's result has failed verification. Later attempts then fetch pieces over TLS, and the nodes check them
+    /// against the disk's checksums.
     has_seen_wrong_bytes: bool,
     pieces: Vec<(Replica, Held)>,
 }
 
 impl KnownDamage {
-    /// How many pieces were ruled out. Each is worth another attempt.
+    /// Returns how many pieces are known to be damaged. The read gets one extra attempt for each.
     pub(crate) fn count(&self) -> usize {
         self.pieces.len()
     }
 }
 
 impl Coordinator {
+    /// Makes one attempt to read and verify a range of an erasure-coded chunk. Adds the damaged pieces that it finds to `damage`.
     pub(crate) async fn fetch_pieces(
         &self,
         place: &Place,
@@ -58,11 +60,12 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
-        // Parity can be wrong, so it is a choice only where the key verifies the result.
+        // Prefer nearby parity to distant data only if decryption will verify the result, because parity can be wrong.
         if bypasses_tls {
             let view = &place.view;
             plan.prefer_near(|replica| view.node(replica).is_some_and(|it| view.is_far(it)));
         }
+
         let completing = self.complete(&mut plan, place, slots.code().k(), read, bypasses_tls);
         let _decoding = completing.await?;
         if read.is_probe {
@@ -71,12 +74,14 @@ impl Coordinator {
         if plan.is_degraded() {
             metrics::degraded_read();
         }
+
         let senders = plan.senders();
         if let Ok(parts) = plan.into_parts()
             && let Some(parts) = read.verify(parts).await
         {
             return Ok(parts);
         }
+
         warn!(chunk = %read.chunk.id, "a chunk's fragments give wrong bytes; their nodes will check them");
         let checks: Vec<_> = senders
             .into_iter()
@@ -92,7 +97,8 @@ impl Coordinator {
         }])
     }
 
-    /// Old members come first: a new one may not have its fragment yet.
+    /// Lists the pieces that the members may hold, except those known to be damaged. While the partition moves, old members come
+    /// first, because a new member may not have its fragment yet.
     fn sources(&self, place: &Place, slots: &Slots, damage: &KnownDamage) -> Vec<Source> {
         let health = &self.inner.health;
         let sources = slots.all().flat_map(|slot| {
@@ -111,7 +117,8 @@ impl Coordinator {
             .collect()
     }
 
-    /// Fetches until the plan is complete. Members that lack their fragment then get a hint. Returns the memory for decoding.
+    /// Fetches pieces until the plan is complete, and then records hints for the members that lack their fragment. Returns any
+    /// extra memory that was reserved for decoding.
     async fn complete(
         &self,
         plan: &mut ReadPlan,
@@ -126,6 +133,7 @@ impl Coordinator {
         // The caller has reserved memory for the range, but decoding takes up to k times as much.
         let (mut requested, mut memory) = (0, None);
         let wanted = read.stored_range().len();
+
         while !plan.is_complete() {
             for (source, range) in plan.poll() {
                 requested += range.len();
@@ -144,6 +152,7 @@ impl Coordinator {
                     )
                 });
             }
+
             let answer = tokio::select! {
                 biased;
                 answer = calls.next() => answer,
@@ -164,13 +173,15 @@ impl Coordinator {
                 }
             }
         }
+
         plan.late()
             .for_each(|it| self.inner.health.note_late(it.disk));
         self.hint_lacking(read, lacking);
         Ok(memory)
     }
 
-    /// Has a member check its piece, and returns it if it is damaged. The member then rebuilds it.
+    /// Asks a member to check its piece. Returns the member and the piece if the piece is damaged, in which case the member
+    /// rebuilds it.
     async fn find_damage(
         &self,
         place: &Place,

@@ -1,8 +1,8 @@
-//! Decides which pieces to fetch for a range of a coded chunk, and puts the answers together. Pure.
+//! Decides which pieces to fetch for a range of an erasure-coded chunk, and puts the answers together. No IO.
 //!
-//! It asks for the data fragments that hold the range. For one that fails or is late, it asks k others for the same range. If there
-//! are too few, it looks for a whole copy. Suspect members are the last resort. Parity in the reader's zone can stand in for data
-//! fragments in other zones.
+//! The plan first asks for the data fragments that hold the range. If a fragment fails or is late, the plan decodes it from the
+//! same range of k other fragments. If too few are available, it looks for a whole copy of the chunk. Members that seem down or
+//! slow are the last resort. Parity in the reader's zone can stand in for data fragments in other zones.
 
 use bytes::Bytes;
 use ringfort_erasure::{CodingError, reconstruct};
@@ -14,7 +14,7 @@ use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
 use std::ops::Range;
 
-/// A piece that a member may have.
+/// A member, and a piece of the chunk that it may hold: a fragment or a whole copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
     pub(super) replica: Replica,
@@ -22,9 +22,9 @@ pub(super) struct Source {
     pub(super) is_suspect: bool,
 }
 
-/// A range of a piece.
+/// A request for a byte range of one member's piece.
 pub(super) type Request = (Source, Range<u32>);
-/// A range of the fragment with this index.
+/// A fragment's index, and a byte range within that fragment.
 type Segment = (u8, Range<u32>);
 
 #[derive(PartialEq)]
@@ -39,13 +39,13 @@ pub(super) struct ReadPlan {
     chunk: ChunkId,
     code: Code,
     geometry: Geometry,
-    /// What to read of a whole copy.
+    /// The wanted range, as offsets in the whole chunk.
     range: Range<u32>,
-    /// What to read of the data fragments.
+    /// The wanted range, split among the data fragments that hold it.
     segments: Vec<Segment>,
-    /// The sources of each fragment are in order, best first.
+    /// Where pieces can be fetched. If a fragment has several sources, the best comes first.
     sources: Vec<Source>,
-    /// Fragments in other zones that the read does without, until something goes wrong.
+    /// The indexes of fragments that the read skips in favour of nearer ones. Cleared as soon as a request fails or is late.
     avoided: Vec<u8>,
     requests: Vec<(Request, State)>,
 }
@@ -71,16 +71,19 @@ impl ReadPlan {
         }
     }
 
-    /// Reads a byte of each data fragment instead. That takes as many pieces as the whole chunk does.
+    /// Changes the plan to read only one byte of each data fragment. That needs as many pieces as reading the whole chunk, so it
+    /// shows cheaply that the chunk is available.
     pub(super) fn probe(&mut self) {
         self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
     }
 
-    /// Decodes from the k nearest fragments if fewer bytes then cross zones, and disks read at most a quarter more.
+    /// Changes the plan to decode from the k nearest fragments, if that sends fewer bytes between zones and makes the disks read
+    /// at most a quarter more.
     pub(super) fn prefer_near(&mut self, is_far: impl Fn(Replica) -> bool) {
         if !self.sources.iter().any(|it| is_far(it.replica)) {
             return;
         }
+
         let cost = |plan: &Self| {
             let requests = plan.plan_fragments(false)?;
             let far = requests.iter().filter(|it| is_far(it.0.replica));
@@ -91,6 +94,7 @@ impl ReadPlan {
             ))
         };
         let direct = cost(self);
+
         let mut indexes: Vec<u8> = self.code.indexes().collect();
         indexes.sort_by_key(|index| {
             let source = self.source(Held::Fragment(*index), false);
@@ -104,7 +108,7 @@ impl ReadPlan {
         }
     }
 
-    /// The requests to send now. The read has failed if there are none, and none is unanswered.
+    /// Returns the requests to send now. If there are none, and all earlier requests have been answered, the read has failed.
     pub(super) fn poll(&mut self) -> Vec<Request> {
         let awaits_whole = |((source, _), state): &(Request, State)| {
             source.held == Held::Whole && *state == State::Pending
@@ -127,7 +131,7 @@ impl ReadPlan {
         requests
     }
 
-    /// `data` must have the requested length.
+    /// Records the answer to a request. `data` is `None` if the request failed, and must otherwise have the requested length.
     pub(super) fn handle_answer(&mut self, request: &Request, data: Option<Bytes>) {
         if data.is_none() {
             self.avoided.clear();
@@ -137,7 +141,8 @@ impl ReadPlan {
         }
     }
 
-    /// No answer has come for much longer than usual. Late ones still count when they come.
+    /// Marks all pending requests as late, so that the next poll tries other sources. Call this when no answer has come for much
+    /// longer than usual. A late answer is still used if it arrives.
     pub(super) fn handle_silence(&mut self) {
         self.avoided.clear();
         for (_, state) in self.requests.iter_mut().filter(|it| it.1 == State::Pending) {
@@ -152,7 +157,7 @@ impl ReadPlan {
                 .is_none_or(|gap| self.received_all(&gap).len() >= self.code.k())
     }
 
-    /// Whether a data fragment has not arrived, other than by choice.
+    /// Whether a wanted data fragment was unavailable. A fragment that was skipped only in favour of a nearer one does not count.
     pub(super) fn is_degraded(&self) -> bool {
         self.lost().any(|(index, _)| {
             !self.avoided.contains(index) || self.source(Held::Fragment(*index), false).is_none()
@@ -174,7 +179,7 @@ impl ReadPlan {
         self.sources.iter().copied().filter(has_sent).collect()
     }
 
-    /// The range in consecutive parts, not yet verified. Copies nothing, and decodes only what has not arrived.
+    /// Returns the wanted range as consecutive buffers, not yet verified. Copies nothing, and decodes only what has not arrived.
     pub(super) fn into_parts(self) -> Result<Vec<Bytes>, CodingError> {
         if let Some(whole) = self.whole_copy() {
             return Ok(vec![whole]);
@@ -190,7 +195,8 @@ impl ReadPlan {
         parts.collect()
     }
 
-    /// What else to request so that fragments complete the read. `None` if too few can.
+    /// Returns the further requests that are needed to complete the read from fragments, or `None` if too few fragments are
+    /// usable.
     fn plan_fragments(&self, allows_suspects: bool) -> Option<Vec<Request>> {
         let source = |index: u8| {
             self.source(Held::Fragment(index), allows_suspects)
@@ -202,6 +208,8 @@ impl ReadPlan {
             .filter(|(index, range)| !self.expects(*index, range))
             .cloned()
             .partition(|(index, _)| source(*index).is_some());
+
+        // Decoding the lost segments takes the same range of k fragments, counting those that are already requested.
         if let Some(gap) = lost.into_iter().map(|(_, range)| range).reduce(hull) {
             let (expected, others): (Vec<Segment>, Vec<Segment>) = self
                 .code
@@ -219,13 +227,14 @@ impl ReadPlan {
                 }
             }
         }
+
         wanted
             .into_iter()
             .map(|(index, range)| Some((source(index)?, range)))
             .collect()
     }
 
-    /// The best source of a piece that has neither failed nor been late.
+    /// Returns the best source for a piece, among the sources that have neither failed nor been late.
     fn source(&self, held: Held, allows_suspects: bool) -> Option<Source> {
         let mut usable = self.sources.iter().copied().filter(|source| {
             source.held == held
@@ -236,7 +245,8 @@ impl ReadPlan {
         });
         match held {
             Held::Fragment(_) => usable.next(),
-            // The writer puts whole copies on the members of the lowest rank. Only a degraded read pays for these hashes.
+            // Look first where the writer puts whole copies: on the members with the lowest `read_rank`. The ranks are hashes, so
+            // they are computed only here, where a read is already degraded.
             Held::Whole => usable.min_by_key(|it| read_rank(self.chunk.0, it.replica.disk)),
         }
     }
@@ -249,7 +259,7 @@ impl ReadPlan {
         own.map(|(_, state)| state)
     }
 
-    /// Whether a range of a fragment has arrived, or is about to.
+    /// Whether a range of a fragment has arrived, or has been requested and is not late.
     fn expects(&self, index: u8, range: &Range<u32>) -> bool {
         range.is_empty()
             || self.requests.iter().any(|((source, asked), state)| {
@@ -271,7 +281,7 @@ impl ReadPlan {
             })
     }
 
-    /// This range of every fragment that has sent it.
+    /// Returns the bytes in `range` of every fragment for which they have arrived, with the fragment's index.
     fn received_all(&self, range: &Range<u32>) -> Vec<(u8, Bytes)> {
         let of = |index| self.received(Held::Fragment(index), &self.geometry.clip(index, range));
         self.code
@@ -290,7 +300,7 @@ impl ReadPlan {
             .filter(|(index, range)| self.received(Held::Fragment(*index), range).is_none())
     }
 
-    /// The range that has to be decoded.
+    /// Returns the range within the fragments that has to be decoded, or `None` if all wanted data has arrived.
     fn gap(&self) -> Option<Range<u32>> {
         self.lost().map(|(_, range)| range.clone()).reduce(hull)
     }
@@ -304,7 +314,7 @@ fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
     outer.start <= inner.start && inner.end <= outer.end
 }
 
-/// Bytes `inner`, if they are among `data`, which are bytes `outer`.
+/// Given that `data` holds bytes `outer` of a piece, returns bytes `inner`. Returns `None` if `outer` does not cover `inner`.
 fn cut(data: &Bytes, outer: &Range<u32>, inner: &Range<u32>) -> Option<Bytes> {
     covers(outer, inner).then(|| {
         data.slice((inner.start - outer.start) as usize..(inner.end - outer.start) as usize)
@@ -317,7 +327,7 @@ mod tests {
     use super::*;
     use ringfort_ring::id::{DiskId, Epoch};
 
-    /// Three fragments of 64 bytes, and one of 58.
+    /// A chunk length that gives three data fragments of 64 bytes, and one of 58.
     const LEN: u32 = 250;
     const CHUNK: ChunkId = ChunkId([7; 16]);
 

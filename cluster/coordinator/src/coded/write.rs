@@ -20,7 +20,8 @@ use tokio::time::Instant;
 type Answer = (Holding, Result<StoreChunkReply, CallError>);
 
 impl Place {
-    /// What the member in a slot keeps of a chunk for good.
+    /// Returns the piece of a chunk that the member in slot `index` stores permanently. That is normally its fragment. A small
+    /// chunk is not coded: a few members keep a whole copy, and the others nothing.
     pub(crate) fn own_piece(&self, slots: &Slots, chunk: ChunkId, index: u8) -> Option<Held> {
         let id = PieceId::parse(chunk.0)?;
         if id.piece() != Piece::Small {
@@ -38,6 +39,7 @@ impl Coordinator {
         are_enough(slots, |it| self.inner.health.is_serving(&place.view, it))
     }
 
+    /// Makes one attempt to store a chunk in an erasure-coded pool.
     pub(crate) async fn store_pieces(
         &self,
         place: &Place,
@@ -50,11 +52,12 @@ impl Coordinator {
             own: place.own_piece(slots, outgoing.chunk.id, slot.index),
             is_down: !self.inner.health.is_serving(&place.view, slot.replica),
         });
-        // Each chunk has its own order, or the first slots would get all whole copies.
+        // Order the members differently for each chunk. Otherwise the first slots would get all the whole copies.
         let mut members: Vec<Member> = members.collect();
         members.sort_by_cached_key(|it| read_rank(outgoing.chunk.id.0, it.replica.disk));
         let rule = slots.clone();
         let mut plan = WritePlan::new(members, move |held: &[Holding]| rule.is_stored(held));
+
         let hedge = &self.inner.flows.of(outgoing.chunk).store_hedge;
         let (began, mut calls, mut failure) =
             (Instant::now(), JoinSet::new(), StoreFailure::default());
@@ -73,6 +76,7 @@ impl Coordinator {
                     return Err(failure);
                 }
             }
+
             let answer = tokio::select! {
                 biased;
                 answer = calls.join_next() => answer,
@@ -82,18 +86,20 @@ impl Coordinator {
                     continue;
                 }
             };
+
             let Some(Ok((holding, reply))) = answer else {
                 return Err(failure);
             };
             let is_outdated =
                 matches!(&reply, Ok(StoreChunkReply::Refused(it)) if it.epoch > place.epoch);
             plan.handle_answer(holding, failure.record(holding.0, reply));
-            // With the newer layout, fragments will probably do.
+            // The member knows a newer layout. Retry with that layout, which probably needs no whole copies.
             if is_outdated {
                 return Err(failure);
             }
         }
-        // Waiting for a silent member must not become what is usual.
+
+        // Keep a wait for a silent member out of the average latency, or later writes would wait longer and longer.
         if !was_late || plan.missed().next().is_none() {
             hedge.note_success(began.elapsed());
         }
@@ -115,6 +121,7 @@ impl Coordinator {
         if held == Held::Whole && !outgoing.fragments.is_empty() {
             metrics::whole_copy_sent();
         }
+
         let request = StoreSealedChunkRequest(StoreChunkRequest {
             to,
             partition: place.partition,
@@ -127,13 +134,15 @@ impl Coordinator {
             .node(to)
             .expect("a checked layout has each member's node");
         let coordinator = self.clone();
+
         Timeline::inherit(async move {
             let reply = coordinator.call(node, Lane::Chunks, request, data).await;
             ((to, held), reply.map(|(reply, _)| reply))
         })
     }
 
-    /// Lets the remaining transfers of a stored chunk finish if memory allows. Members that end up without their piece get a hint.
+    /// Lets the remaining transfers of a stored chunk finish if memory allows. Records a hint for each member that ends up
+    /// without its piece, so that it is repaired later.
     fn finish_pieces(
         &self,
         mut plan: WritePlan<impl Fn(&[Holding]) -> bool + Send + 'static>,
@@ -146,7 +155,7 @@ impl Coordinator {
         }
         let (coordinator, chunk, owner) = (self.clone(), outgoing.chunk, owner.clone());
         tokio::spawn(async move {
-            // A data fragment keeps its whole chunk in memory.
+            // Count the whole chunk's length, because a data fragment shares the chunk's buffer and keeps it alive.
             if let Ok(_permit) = coordinator.inner.straggling.try_acquire_many(chunk.len) {
                 while let Some(Ok((holding, reply))) = calls.join_next().await {
                     plan.handle_answer(holding, reply == Ok(StoreChunkReply::Stored));
@@ -165,7 +174,7 @@ impl Coordinator {
     }
 }
 
-/// Whether whole copies on the usable members would count as stored.
+/// Whether a chunk would count as stored if every usable member had a whole copy of it.
 fn are_enough(slots: &Slots, is_usable: impl Fn(Replica) -> bool) -> bool {
     let usable = slots.all().filter(|slot| is_usable(slot.replica));
     slots.is_stored(&Vec::from_iter(

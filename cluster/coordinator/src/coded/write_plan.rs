@@ -1,24 +1,24 @@
-//! Decides which pieces of a chunk go to which members, and when the chunk counts as stored. Pure.
+//! Decides which pieces of a chunk go to which members, and when the chunk counts as stored. No IO.
 //!
-//! Each member gets its own piece. If those that answer promptly cannot make the chunk durable that way, as few of them as
-//! possible also get a whole copy. Members that are known to be down are the last resort.
+//! Each member gets its own piece, normally a fragment. If the members that answer promptly cannot make the chunk durable that
+//! way, as few of them as possible also get a whole copy. Members that are known to be down are the last resort.
 
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::Held;
 
-/// A piece on a member.
+/// A member, and the piece of the chunk that it gets: a fragment or a whole copy.
 pub(super) type Holding = (Replica, Held);
 
 pub(super) struct Member {
     pub(super) replica: Replica,
-    /// What it keeps for good. Most members keep nothing of a small chunk.
+    /// The piece that this member stores permanently. `None` for most members if the chunk is too small to be coded.
     pub(super) own: Option<Held>,
     pub(super) is_down: bool,
 }
 
-/// One attempt, in one epoch. `Rule` says whether some holdings are durable enough.
+/// The plan for one attempt to store a chunk, under one layout. `Rule` says whether a set of stored pieces is durable enough.
 pub(super) struct WritePlan<Rule> {
-    /// Earlier ones get whole copies first.
+    /// The partition's members, in the order in which they are picked for whole copies.
     members: Vec<Member>,
     rule: Rule,
     sent: Vec<(Holding, State)>,
@@ -32,7 +32,7 @@ enum State {
     Failed,
 }
 
-/// How good a choice a member is, best first.
+/// How suitable a member is for storing a piece. Better ranks sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Prompt,
@@ -43,7 +43,7 @@ enum Rank {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteStep {
-    /// Send these, if any, and wait for an answer.
+    /// Send these pieces, if any, and wait for an answer.
     Send(Vec<Holding>),
     Stored,
     Impossible,
@@ -82,13 +82,15 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
                     State::Failed
                 };
             } else if is_stored && *state == State::Late {
-                // All members may have been slow together. Whole copies would then only add to their load.
+                // One member has answered, so give the late ones more time. All members may have been slow together, and whole
+                // copies would only add to their load.
                 *state = State::Pending;
             }
         }
     }
 
-    /// No answer has come for much longer than usual.
+    /// Marks all pending pieces as late, so that the next poll tries to do without them. Call this when no answer has come for
+    /// much longer than usual.
     pub(super) fn handle_silence(&mut self) {
         for (_, state) in self.sent.iter_mut().filter(|it| it.1 == State::Pending) {
             *state = State::Late;
@@ -105,7 +107,8 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
             .map(|(replica, _)| replica)
     }
 
-    /// Enough holdings to store the chunk without waiting for members of a worse rank.
+    /// Returns a set of pieces that makes the chunk durable without waiting for any member that ranks worse than `rank`. Returns
+    /// `None` if there is no such set.
     fn holdings_up_to(&self, rank: Rank) -> Option<Vec<Holding>> {
         let mut holdings: Vec<Holding> = self.in_state(State::Stored).collect();
         let mut copies = Vec::new();
@@ -124,6 +127,9 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
         if (self.rule)(&holdings) {
             return Some(holdings);
         }
+
+        // The members' own pieces are not enough. Add a whole copy on every member, and then drop the needless copies, last
+        // first.
         let required = holdings.len();
         holdings.extend(copies);
         if !(self.rule)(&holdings) {
@@ -187,7 +193,7 @@ mod tests {
         (replica(index), Held::Whole)
     }
 
-    /// The chunk must survive the loss of any one member.
+    /// Returns a plan under which a chunk counts as stored once it would survive the loss of any one member.
     fn plan(k: usize, width: u8, down: &[u8]) -> WritePlan<impl Fn(&[Holding]) -> bool> {
         let members = (0..width).map(|index| Member {
             replica: replica(index),

@@ -14,8 +14,11 @@ use std::sync::atomic::Ordering;
 use tokio::time::{Instant, timeout_at};
 
 impl<S: RegisterState> Round<'_, S> {
-    /// Whether the new value only rewrites what is stored, but is so large that a full disk would refuse it. It is then sent like
-    /// a repair, without a birth time. It names no new chunks, so birth bounds do not concern it.
+    /// Whether the new value must be let into the reserved space of full disks: it adds no data, but is so large that a full disk
+    /// would refuse it as a normal write.
+    ///
+    /// Such a value is sent like a repair, without the operation's birth time. That is safe because replicas check the birth time
+    /// only to protect new chunks from garbage collection, and this value names no new chunks.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
         AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
             && !self.needs_room
@@ -35,6 +38,7 @@ impl<S: RegisterState> Round<'_, S> {
             .unresolved
             .unrefused(claim.ballot)
             .filter(|_| row == self.row);
+
         self.coordinator.fan_out_watched(
             Lane::Metadata,
             &recipients,
@@ -68,6 +72,7 @@ impl<S: RegisterState> Round<'_, S> {
         )
     }
 
+    /// Sends the Accept, and feeds the votes to the proposer until it knows the next step.
     pub(super) async fn accept(
         &mut self,
         value: Value,
@@ -80,13 +85,15 @@ impl<S: RegisterState> Round<'_, S> {
                 .add(claim.ballot, self.place.rule.members().len());
         }
         let mut answers = self.send_accept(self.row, claim, &encoded);
+
         let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
-        // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.
+        // Set once full disks or an object lock rule out a majority. We then wait only to learn whether any replica accepted.
         let mut failed: Option<Step> = None;
         loop {
             let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
                 return failed.unwrap_or_else(|| self.proposer.abandon());
             };
+
             let is_too_early = matches!(&reply, Ok((AcceptReply::Refused(refusal), _)) if refusal.reason == Reason::Locked);
             reached.is_locked |= is_too_early;
             if is_too_early || reply.as_ref().is_err_and(is_full) {
@@ -95,6 +102,7 @@ impl<S: RegisterState> Round<'_, S> {
             if failed.is_some() {
                 continue;
             }
+
             let step = match reply {
                 Ok((AcceptReply::Accepted, _)) => {
                     deadline = split.note(None, Instant::now(), deadline);
@@ -109,6 +117,7 @@ impl<S: RegisterState> Round<'_, S> {
                     self.proposer.on_unreachable(from)
                 }
             };
+
             match step {
                 Step::Wait => {}
                 Step::Retry { .. } if reached.is_locked || reached.is_full(&self.place.rule) => {

@@ -7,7 +7,8 @@ use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Step};
 
 impl<S: RegisterState> Round<'_, S> {
-    /// Decides what to do with the value seen. Also returns the state and body if there is a new value.
+    /// Decides what to do with the value that the promises reported. Returns the proposer's next step, and the new state and
+    /// inline body if there is a value to write.
     #[allow(clippy::type_complexity, reason = "read in one place only")]
     pub(super) fn decide(
         &mut self,
@@ -52,7 +53,7 @@ impl<S: RegisterState> Round<'_, S> {
         }
         let chosen = view.is_settled.then_some(accepted);
         if self.has_read_rows && self.unresolved.prove_absent(since, chosen) {
-            // No record of this operation can have been trimmed.
+            // No earlier Accept of this operation was applied, so it does not matter how far back the history reaches.
             self.since = Ballot::ZERO;
         }
         let since = self.since;
@@ -74,7 +75,8 @@ impl<S: RegisterState> Round<'_, S> {
                 then,
             } => {
                 if is_in_place {
-                    // The value must change all the same: older releases compare it to notice that a row has changed.
+                    // Record a random id, so that no retry mistakes this attempt for applied. Some record is needed: older
+                    // releases notice that a version's row has changed only if the key's value changes too.
                     recorded = (self.coordinator.environment().random_id(), None);
                 }
                 (rows, needs_room, *then)
@@ -127,7 +129,8 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// Refuses a value that breaks a lock or a snapshot, does not match its body, or does not fit.
+    /// Refuses a new value that violates an object lock, loses a version that a snapshot holds, does not match its inline body,
+    /// or needs space that the disks lack.
     fn check_write(
         &self,
         next: &mut S,
@@ -147,6 +150,7 @@ impl<S: RegisterState> Round<'_, S> {
         {
             return Err(WriteError::Locked);
         }
+
         let body_len = match body {
             InlineBody::None => 0,
             InlineBody::New(body) => u64::try_from(body.len()).unwrap_or(u64::MAX),
@@ -158,6 +162,7 @@ impl<S: RegisterState> Round<'_, S> {
                 "a new value does not match its inline body".to_owned(),
             ));
         }
+
         // Checked before the Accept is sent, so that a refusal means that nothing was written.
         if self.lacks_room() {
             return Err(WriteError::Full);

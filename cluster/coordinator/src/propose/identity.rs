@@ -1,4 +1,5 @@
-//! Identity rounds: these get a register's value chosen, or rewrite it, without changing it.
+//! Identity rounds, which write a register's existing value again at a new ballot. They get an undecided value chosen (accepted
+//! by a majority), or repair replicas that lack it.
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
 use super::Round;
@@ -11,11 +12,12 @@ use ringfort_types::id::RowKey;
 use ringfort_wire::task::boxed;
 
 impl Coordinator {
-    /// Gets the register's highest value chosen. With `must_write`, rewrites it even if it is chosen already.
+    /// Makes sure that the register's newest value is chosen, that is, accepted by a majority. With `must_write`, writes the
+    /// value again even if it is chosen already.
     ///
     /// # Errors
-    /// As [`Coordinator::propose`]; an identity write that is not known to have been applied is harmless, and is
-    /// reported as [`WriteError::NotEnoughReplicas`].
+    /// As [`Coordinator::propose`]. An unknown outcome is reported as [`WriteError::NotEnoughReplicas`], because writing the same
+    /// value again is harmless either way.
     pub(crate) async fn settle<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -31,7 +33,7 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Rewrites the register's value at a ballot above `past`, which one of its replicas demands.
+    /// Writes the register's value again at a ballot above `past`, for a replica that refuses lower ballots.
     ///
     /// # Errors
     /// As [`Coordinator::settle`].
@@ -45,12 +47,15 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Rewrites the register's value with a birth bound in the Prepare. From then on, no operation born before the bound can
-    /// begin a round on this partition. Returns the value written: an older operation that this value does not name can never be
-    /// chosen (docs/internals/design/garbage.md).
+    /// Shuts out the operations that began before `bound`, so that garbage collection can delete their chunks
+    /// (docs/internals/design/garbage.md).
+    ///
+    /// Writes the register's value again, and sends `bound` with the Prepare. From then on, no older operation can begin a round
+    /// on this partition. Returns the value written. If that value does not name an older operation, the operation can never take
+    /// effect.
     ///
     /// # Errors
-    /// As [`Coordinator::propose`]. The caller may then draw no conclusions.
+    /// As [`Coordinator::propose`]. Older operations may then still take effect.
     pub async fn write_with_bound<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -73,8 +78,8 @@ impl Coordinator {
         state.map_err(|error| WriteError::Corrupt(error.to_string()))
     }
 
-    /// Runs an identity round above `past`, with an optional birth bound. Returns the encoded value that it chose, or `None` for
-    /// the empty register.
+    /// Writes the register's existing value again at a ballot above `past`, as `decision` requires. With a `bound`, replicas also
+    /// refuse operations that began before it. Returns the encoded value that is chosen, or `None` for the empty register.
     #[boxed]
     async fn identity_round<S: RegisterState>(
         &self,
@@ -87,6 +92,7 @@ impl Coordinator {
         let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {
             return Err(WriteError::Conflict);
         };
+
         let mut round: Round<'_, S> = Round::begin(self, bucket, row, &operation, deadline)?;
         round.identity = Some(decision);
         round.bound = bound;
@@ -95,6 +101,7 @@ impl Coordinator {
             asked: Some(past),
             why: None,
         });
+
         loop {
             let mut never = |_: Seen<'_, S>| Change::Refuse(());
             match round.attempt(&mut never).await {
@@ -111,9 +118,11 @@ impl Coordinator {
 }
 
 impl<S: RegisterState> Round<'_, S> {
-    /// Called when an identity round cannot fetch the body of the value to rewrite, for example because its only copy is corrupt.
-    /// Returns whether all promises together show that the value was never chosen. If so, the round uses the next lower value;
-    /// otherwise the lost one would keep the row from ever being settled.
+    /// Tries to skip a value whose inline body cannot be fetched, for example because its only copy is corrupt. Such a value
+    /// cannot be written again, so it would keep the row from ever being settled.
+    ///
+    /// Only an identity round may skip a value, and only if the promises prove that no majority has accepted it. Returns whether
+    /// the value was skipped. The round then continues with the next older value.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

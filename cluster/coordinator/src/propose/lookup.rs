@@ -14,11 +14,11 @@ use ringfort_ring::register::proposer::Step;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
-/// What has been read for the value that the promises showed.
+/// The data that one attempt has read between its Prepare and its Accept.
 #[derive(Default)]
 pub(super) struct Lookups {
     pub(super) rows: Vec<FoundRow>,
-    /// That value's own inline body.
+    /// The inline body of the key's current value, if it has been fetched.
     pub(super) body: Option<Bytes>,
 }
 
@@ -39,7 +39,8 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// Reads rows for the next decision. Fetches the key's inline body meanwhile, because replicas hold rivals back only briefly.
+    /// Reads version rows for the next decision. Fetches the key's inline body in parallel to save time, because replicas delay
+    /// competing writers only briefly after a promise.
     async fn look_up(&mut self, wanted: Vec<RowRead>) -> Result<(), WriteError> {
         let mut reads = Vec::new();
         for row in wanted {

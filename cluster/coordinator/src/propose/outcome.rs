@@ -13,9 +13,9 @@ use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::timeline::{Obstacle, Wait};
 use std::time::Duration;
 
-/// How many attempts are remembered. There are more only if writers contend for a key.
+/// How many earlier attempts a proposal remembers the values of. It makes more attempts only if writers contend for a key.
 const SENT_MAX: usize = 16;
-/// After this many attempts, even an urgent write backs off.
+/// How many times a write that may have been applied retries without backing off, when it loses to a competing writer.
 const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.
@@ -28,7 +28,7 @@ pub(super) struct SentValue<S> {
 /// Why an attempt ended without an outcome.
 pub(super) struct AttemptError {
     pub(super) past: Ballot,
-    /// The lowest ballot that a majority would let through. `None` if too few have answered.
+    /// The lowest ballot that the next attempt must exceed to satisfy a majority. `None` if too few replicas have answered.
     pub(super) asked: Option<Ballot>,
     pub(super) why: Option<Refusal>,
     /// Whether full disks alone keep a majority from being reached.
@@ -120,11 +120,14 @@ impl<S: RegisterState> Round<'_, S> {
         });
         let begins_to_follow = self.past.is_zero() && !past.is_zero();
         self.past = self.past.max(past);
+
+        // Once an Accept of the new value has been sent, the write may have been applied, so errors are no longer definite.
         let has_left = self.proposer.first_accept().is_some();
         if has_left {
-            // An operation must be decided at a ballot above all its Accepts, whatever the clock does meanwhile.
+            // Later attempts must use ballots above every Accept that was sent, even if the clock goes back meanwhile.
             self.past = self.past.max(self.proposer.ballot());
         }
+
         if let Some(refusal) = failure.why {
             match refusal.reason {
                 Reason::Generation if has_left => {
@@ -146,17 +149,18 @@ impl<S: RegisterState> Round<'_, S> {
                 Reason::Epoch => {
                     self.coordinator.await_newer_layout(&self.place.view).await;
                 }
-                // The lock has expired only by this process's clock. If any replica accepted the value, it is decided once the
-                // others' clocks reach that time.
+                // The object lock has expired only by this process's clock. The refusal is definite only if no replica accepted
+                // the value. Otherwise the write can still take effect once the other replicas' clocks catch up.
                 Reason::Locked if self.sent.is_empty() && failure.is_refused_by_all => {
                     return Some(WriteError::Locked);
                 }
                 _ => {}
             }
         }
+
         if failure.is_full {
-            // Retrying frees no space. An Accept that was sent is settled by whoever next finds it. But if the only Accept was
-            // refused by every member, none has accepted it and none will.
+            // Retrying frees no space, so give up. If an Accept was sent, the next reader or repair may still complete the write,
+            // unless it was the only Accept and every member refused it.
             let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
             return Some(if has_left && !is_definite {
                 WriteError::OutcomeUnknown(Obstacle::DisksFull.record())
@@ -164,11 +168,14 @@ impl<S: RegisterState> Round<'_, S> {
                 WriteError::Full
             });
         }
+
         if begins_to_follow {
-            // The obstacle was our clock, not another writer, so retry at once.
+            // The replicas demand a ballot far ahead of our clock. No other writer is in the way, so retry at once.
             return None;
         }
-        // A write that may have been applied must learn its outcome before rivals push it out of the value's history.
+
+        // A value remembers only its last few operations. So a write that may have been applied must learn its outcome quickly,
+        // before competing writes push out its record.
         let is_urgent = has_left && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
         let wait = match is_urgent {
             true => Duration::ZERO,
@@ -181,6 +188,7 @@ impl<S: RegisterState> Round<'_, S> {
         if !self.budget.allows(wait) {
             return Some(self.give_up(&failure));
         }
+
         let cause = match failure.is_by_rival() {
             true => Wait::SameKey,
             false => Wait::Retry,
@@ -221,19 +229,20 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// The wait before the next attempt: jittered, growing, and long enough for replicas to catch up if our clock is too far
-    /// ahead.
+    /// Returns the wait before the next attempt, which is random and grows with each retry. If replicas refused our ballot for
+    /// being ahead of their clocks, adds time for those clocks to catch up.
     fn backoff(&self, why: Option<Refusal>) -> Duration {
         let environment = self.coordinator.environment();
         let ceiling_ms = 5_u64 << self.retries.min(6);
         let jitter = environment.random_below(ceiling_ms) + 1;
         let ours: Timestamp = self.proposer.ballot().time;
-        // A ballot beyond this came from a wall clock that has since been corrected. The next ballot uses the correct time.
+        // A ballot later than `reach` came from a wall clock that has since been corrected. Waiting for it is needless, because
+        // the next ballot uses the correct time.
         let reach = Timestamp::from_ms(environment.now_ms()).plus_ms(Clock::REACH_MS);
         let ahead_ms = why
             .filter(|why| why.reason == Reason::ClockAhead && ours <= reach)
             .map_or(0, |why| {
-                // The bound itself is the node's setting; half a second is its default.
+                // The permitted clock skew is a setting of the node. Assume its default, 500 ms.
                 ours.ms()
                     .saturating_sub(why.clock_ms.saturating_add(500))
                     .min(2_000)
@@ -242,13 +251,13 @@ impl<S: RegisterState> Round<'_, S> {
     }
 }
 
-/// What kept replicas from answering, for the error message.
+/// Why replicas failed during one attempt. It decides which error the operation reports, and with which message.
 #[derive(Default)]
 pub(super) struct Reachability {
     pub(super) full: Vec<Replica>,
     /// How many members refused the Accept because of a full disk or a lock.
     pub(super) refused_accept: usize,
-    /// Whether any of them refused because a lock is still in force by its clock.
+    /// Whether any member refused the Accept because an object lock is still in force by its clock.
     pub(super) is_locked: bool,
     pub(super) errors: Vec<String>,
 }

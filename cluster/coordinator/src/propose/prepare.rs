@@ -13,6 +13,7 @@ use ringfort_wire::transport::Lane;
 use tokio::time::{Instant, timeout_at};
 
 impl<S: RegisterState> Round<'_, S> {
+    /// Sends the Prepare, and feeds the answers to the proposer until it knows the next step.
     pub(super) async fn prepare(&mut self, reached: &mut Reachability) -> Step {
         let claim = self.claim(self.identity.is_none());
         let (partition, key) = (self.place.partition, self.row.clone());
@@ -36,16 +37,19 @@ impl<S: RegisterState> Round<'_, S> {
                     (PrepareBoundRequest { prepare, bound }, Bytes::new())
                 }),
         };
+
         let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
         let mut is_too_low = false;
         loop {
-            // A higher ballot will get past a horizon or a floor, which is quicker than waiting for a silent replica.
+            // A replica wants a higher ballot, and we know which one satisfies a majority. Retrying with that ballot is quicker
+            // than waiting for a silent replica.
             if is_too_low && self.proposer.asked().is_some() {
                 deadline = deadline.min(Instant::now() + STRAGGLER);
             }
             let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
                 return self.proposer.abandon();
             };
+
             let step = match reply {
                 Ok((reply, _)) => match self.take_promise(from, reply) {
                     Ok(promise) => {
@@ -55,7 +59,7 @@ impl<S: RegisterState> Round<'_, S> {
                     Err(refusal) => {
                         deadline = split.note(Some(&refusal), Instant::now(), deadline);
                         is_too_low |= matches!(refusal.reason, Reason::Horizon | Reason::Floor);
-                        // Whoever got in first, a higher ballot is quicker than waiting for a silent replica.
+                        // Another writer got its promise first. Retrying is quicker than waiting for a silent replica.
                         if refusal.reason == Reason::Promised
                             && self.retries == 0
                             && self.identity.is_none()
@@ -70,6 +74,7 @@ impl<S: RegisterState> Round<'_, S> {
                     self.proposer.on_unreachable(from)
                 }
             };
+
             if step == Step::Decide && self.identity.is_some() {
                 self.late = Some(answers);
                 return step;
@@ -87,7 +92,8 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// A disk in the majority is full. Waits briefly to learn whether enough others have room, while a "no" is still definite.
+    /// Waits briefly for the remaining promises, after one has reported a full disk. If too few disks have room, the write can
+    /// then be refused before its Accept is sent, when it is still certain that nothing was written.
     async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
         let deadline = Instant::now() + STRAGGLER;
         while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
@@ -97,7 +103,7 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// The promise in an answer to the Prepare. Notes a full disk.
+    /// Extracts the promise from an answer to the Prepare, and records whether the replica's disk is full.
     fn take_promise(
         &mut self,
         from: Replica,
@@ -132,8 +138,11 @@ impl<S: RegisterState> Round<'_, S> {
         true
     }
 
-    /// Members that have just joined have floors above an Accept from before the move, so their empty registers do not prove
-    /// that it had no effect. Waits briefly for a member whose promise does.
+    /// Waits briefly for more promises, if those so far cannot tell whether an earlier Accept of this operation was applied.
+    ///
+    /// An empty register proves that the Accept had no effect only if some replica's floor is below the Accept's ballot. (A
+    /// replica may have dropped tombstones up to its floor.) Members that have just joined start with a high floor, so the proof
+    /// may have to come from an older member.
     pub(super) async fn hear_of_lower_floors(&mut self) {
         let Some(first) = self.proposer.first_accept() else {
             return;
@@ -144,7 +153,8 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// Tells the replicas that this attempt sends no Accept. They would hold back the register's next Prepare for it.
+    /// Tells the replicas that this attempt sends no Accept. Otherwise they would delay the register's next Prepare while they
+    /// wait for one.
     pub(super) fn withdraw(&self) {
         let ballot = self.proposer.ballot();
         let request = |to| {

@@ -1,7 +1,7 @@
 //! Version rows that have to be written before a key's new value is proposed (`ring`'s `register::versions`).
 //!
-//! They are written at the ballot of the attempt, whose promises have shown that the value they derive from is chosen. Rows left
-//! by a failed attempt are harmless, because rows alone decide nothing.
+//! The rows are written at the attempt's ballot, and only once the value that they derive from is known to be chosen. Rows left
+//! by a failed attempt are harmless, because the key's value alone decides which rows count.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
 use super::{EncodedValue, Round, STRAGGLER};
@@ -12,13 +12,14 @@ use ringfort_ring::register::proposer::{Decision, Step, View};
 use ringfort_wire::message::AcceptReply;
 use tokio::time::{Instant, timeout_at};
 
-/// The result of trying to write the rows first.
+/// How an attempt continues after trying to write the version rows that must precede its new value.
 pub(super) enum RowsFirst {
-    /// Continue with this step. It proposes the value if every row is on a majority.
+    /// Continue with this step: the Accept if every row is on a majority, and a retry otherwise.
     Done(Step),
     /// More promises have arrived: decide again.
     JudgeAgain,
-    /// The value that the rows derive from is not known to be chosen. This step settles it and ends the attempt.
+    /// The value that the rows derive from is not known to be chosen, so no row was written. This step gets that value chosen,
+    /// and ends the attempt.
     Settle(Step),
 }
 
@@ -39,7 +40,7 @@ impl<S: RegisterState> Round<'_, S> {
         RowsFirst::Done(self.proposer.refuse_row(refusals))
     }
 
-    /// Reads promises beyond the majority until `is_enough`, which usually means that the value is chosen. Returns whether any
+    /// Waits briefly for the promises that arrive after the majority's, until `is_enough` returns `true`. Returns whether any
     /// arrived.
     pub(super) async fn hear_late(&mut self, is_enough: impl Fn(View<'_, Bytes>) -> bool) -> bool {
         let Some(mut late) = self.late.take() else {
@@ -70,10 +71,12 @@ impl<S: RegisterState> Round<'_, S> {
             body,
         };
         let claim = Claim {
-            // The value is new to this row but not to clients, so neither its age nor a full disk may block it.
+            // Send the row like a repair, without a birth time. It only copies data that clients have stored already, so neither
+            // the operation's age nor a full disk may block it.
             born: None,
             ..self.claim(false)
         };
+
         let mut answers = self.send_accept(&row.row, claim, &encoded);
         let mut tally = Tally::new(self.place.rule.clone());
         let mut refused = Vec::new();
@@ -92,7 +95,7 @@ impl<S: RegisterState> Round<'_, S> {
         Err(refused)
     }
 
-    /// The inline body of the value that the promises showed.
+    /// Fetches the inline body of the key's current value. Returns `None` if there is no value, or no replica supplies its body.
     pub(super) async fn kept_body(&self) -> Option<Bytes> {
         let state = self.shown.as_ref()?.state.as_ref()?;
         let state = S::decode_state(state).ok()?;

@@ -1,7 +1,8 @@
-//! How long a phase waits for its last replica when a rival has split the others' votes
-//! (docs/internals/design/register.md). Pure.
+//! Decides how long a Prepare or Accept waits for its last replica when the other replicas are split between us and a competing
+//! writer (docs/internals/design/register.md). No IO.
 //!
-//! That replica may hang. Meanwhile our promises hold the rivals up, and their writes push ours out of the value's history.
+//! The wait must be short, because the last replica may hang. Meanwhile the promises that we hold delay other writers, and their
+//! writes push the record of ours out of the value's history.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Clock;
@@ -9,14 +10,14 @@ use ringfort_ring::register::acceptor::{Reason, Refusal};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Well below the time for which a replica holds back a Prepare.
+/// The shortest wait for the last replica. It is well below the time for which a replica delays a competing Prepare.
 const WAIT_MIN: Duration = Duration::from_millis(3);
 
 /// The votes on one Prepare or Accept.
 pub(super) struct VoteSplit {
     ballot: Ballot,
     began: Instant,
-    /// Each retry waits longer, so that a distant replica is heard in the end.
+    /// The number of failed attempts so far. Each retry waits longer, so that even a distant replica is heard in the end.
     retries: u32,
     short_of_majority: usize,
     has_rival: bool,
@@ -33,14 +34,15 @@ impl VoteSplit {
         }
     }
 
-    /// Notes a vote, and returns the deadline for the others.
+    /// Records a vote, and returns the deadline for the remaining votes. `refusal` is `None` for a yes.
     pub(super) fn note(
         &mut self,
         refusal: Option<&Refusal>,
         now: Instant,
         deadline: Instant,
     ) -> Instant {
-        // A promise beyond this comes from a wrong clock. The next ballot would not pass it either.
+        // A promise later than `reach` comes from a wrong clock. A quick retry would not help, because its ballot would be too
+        // low as well.
         let reach = self.ballot.time.plus_ms(Clock::REACH_MS);
         self.has_rival |=
             refusal.is_some_and(|it| it.reason == Reason::Promised && it.past.time <= reach);
@@ -58,7 +60,8 @@ mod tests {
     use ringfort_ring::hlc::Timestamp;
     use ringfort_ring::id::{Epoch, Generation};
 
-    /// The deadline in milliseconds after votes that took 10 ms. A refusal has a reason and asks for a time.
+    /// Returns the deadline in milliseconds, after votes that took 10 ms. Each vote is `None` for a yes, or the reason of a
+    /// refusal and the time of the ballot to exceed.
     fn deadline_ms(retries: u32, votes: &[Option<(Reason, u64)>]) -> u128 {
         let began = Instant::now();
         let [now, mut deadline] = [10, 5_000].map(|ms| began + Duration::from_millis(ms));

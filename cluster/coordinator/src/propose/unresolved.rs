@@ -1,7 +1,8 @@
 //! Which of an operation's Accepts may still have been applied (docs/internals/design/register.md).
 //!
-//! A round that reads rows is longer than a PUT's, and can lose to another gateway many times. The value's history then no longer
-//! reaches back to its first Accept. It only has to reach back to the first one that is not known to have failed.
+//! A retry learns whether it was applied from the value's history, which lists only the last few operations. A proposal that
+//! reads version rows is slower than a PUT, and can lose to another gateway so often that the history no longer reaches back to
+//! its first Accept. But the history only has to reach back to the first Accept that is not known to have failed.
 
 use ringfort_ring::ballot::Ballot;
 use std::collections::BTreeMap;
@@ -17,13 +18,17 @@ impl UnresolvedAccepts {
         self.0.insert(ballot, Arc::new(AtomicUsize::new(members)));
     }
 
-    /// The count that each refusal lowers, even one that arrives after its attempt has ended.
+    /// Returns the counter of members that have not refused the Accept at `ballot`. It is shared, so that a refusal can lower it
+    /// even after its attempt has ended.
     pub(super) fn unrefused(&self, ballot: Ballot) -> Option<Arc<AtomicUsize>> {
         self.0.get(&ballot).cloned()
     }
 
-    /// Whether a value that lacks the operation's record, and whose history reaches back to `since`, is sure not to include it.
-    /// If that value is `chosen` at some ballot, no lower Accept can ever be applied.
+    /// Returns whether the operation is certainly not part of a value that has no record of it. That is so if the value's
+    /// history, which reaches back to `since`, covers every Accept that may have been applied.
+    ///
+    /// `chosen` is the ballot at which the value is known to be chosen, if any. After a successful proof, Accepts below that
+    /// ballot can never be applied, so they are forgotten.
     pub(super) fn prove_absent(&mut self, since: Ballot, chosen: Option<Ballot>) -> bool {
         self.0.retain(|_, count| count.load(Ordering::Relaxed) > 0);
         let is_absent = self.0.keys().all(|ballot| since < *ballot);

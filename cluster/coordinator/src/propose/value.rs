@@ -1,4 +1,4 @@
-//! Encodes the value of an Accept. Promises carry no inline body, so one that stays is fetched from a replica.
+//! Encodes the value of an Accept. Promises carry no inline body, so a value that keeps its body must fetch it from a replica.
 
 use super::{EncodedValue, Round};
 use crate::{InlineBody, RegisterState};
@@ -7,7 +7,7 @@ use ringfort_ring::register::operations::RecentOperations;
 use tokio::time::timeout_at;
 
 impl<S: RegisterState> Round<'_, S> {
-    /// The new value with its body, or `None` if the body to keep cannot be fetched.
+    /// Encodes the new state together with its inline body. Returns `None` if it keeps the old body, and that cannot be fetched.
     pub(super) async fn complete(&self, (state, body): (S, InlineBody)) -> Option<EncodedValue> {
         let body = match body {
             InlineBody::None => Bytes::new(),
@@ -23,7 +23,8 @@ impl<S: RegisterState> Round<'_, S> {
         })
     }
 
-    /// The value seen, unchanged. For the empty register this is an empty state, which is a tombstone.
+    /// Returns the register's current value, to write it again unchanged. The empty register yields a tombstone. Returns `None`
+    /// if the value's inline body cannot be fetched.
     pub(super) async fn unchanged_value(&self) -> Option<EncodedValue> {
         let shown = self.shown.clone()?;
         let Some(bytes) = shown.state else {
@@ -39,7 +40,7 @@ impl<S: RegisterState> Round<'_, S> {
         Some(EncodedValue { state: bytes, body })
     }
 
-    /// Fetches the inline body that belongs to the view's value from a replica that showed it.
+    /// Fetches the current value's inline body, of `len` bytes, from a replica whose promise reported that value.
     pub(super) async fn body_of_view(&self, len: u64) -> Option<Bytes> {
         if len == 0 {
             return Some(Bytes::new());

@@ -11,14 +11,14 @@ pub enum WriteError {
     /// Nothing was written: concurrent writes kept winning.
     #[error("nothing was written: concurrent writes kept winning")]
     Conflict,
-    /// Nothing was written, and nothing will be under this identity: the operation began so long ago that its chunks count as
-    /// abandoned. Start over, with a new identity and new chunks.
+    /// Nothing was written: the operation began so long ago that its chunks count as abandoned, so it can never succeed. Start
+    /// over, with a new operation id and new chunks.
     #[error("the operation took too long")]
     TooOld,
-    /// It may have happened, once.
+    /// The write may or may not have been applied. It is never applied twice.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// Nothing was written: the bucket has changed since the request was checked. Look it up again.
+    /// Nothing was written: the bucket has changed since the request was checked. Look the bucket up again.
     #[error("the bucket has changed")]
     BucketChanged,
     /// Nothing was written: the replicas' disks are full.
@@ -38,7 +38,7 @@ pub enum ReadError {
     /// Too few replicas answer.
     #[error("{NoQuorum}: {0}")]
     NotEnoughReplicas(String),
-    /// The bucket has changed since the request was checked. Look it up again.
+    /// The bucket has changed since the request was checked. Look the bucket up again.
     #[error("the bucket has changed")]
     BucketChanged,
     /// No replica has an intact copy.

@@ -17,7 +17,7 @@ pub struct ListQuery {
     pub delimiter: Option<String>,
     /// At most this many entries, 1 to 1,000.
     pub limit: usize,
-    /// Objects or uploads.
+    /// Whether to list objects, open uploads, or keys with versions.
     pub what: ringfort_wire::message::ListWhat,
 }
 
@@ -26,21 +26,21 @@ pub struct ListQuery {
 pub enum Listed {
     /// An object.
     Object {
-        /// Its key.
+        /// The object's key.
         key: String,
-        /// What a listing says of it.
+        /// The object's size, ETag and other listed attributes.
         summary: ObjectSummary,
     },
     /// A key with open uploads.
     Uploads {
         /// The key.
         key: String,
-        /// Its open uploads, in ascending order of id.
+        /// The key's open uploads, in ascending order of id.
         uploads: Vec<UploadSummary>,
     },
     /// A key with versions.
     Versions(String),
-    /// Keys folded by the delimiter.
+    /// A common prefix, which stands for all the keys that the delimiter groups under it.
     Prefix(String),
 }
 
@@ -62,9 +62,10 @@ impl Listed {
 pub struct ListPage {
     /// The entries.
     pub entries: Vec<Listed>,
-    /// Whether there is more.
+    /// Whether more entries may follow this page.
     pub is_truncated: bool,
-    /// Where to continue, if not after the last entry. Everything before this position was examined.
+    /// Where the next page starts, if this page timed out: everything before this position was examined. If `None`, continue
+    /// after the last entry.
     pub next: Option<ringfort_wire::message::After>,
 }
 
@@ -96,29 +97,29 @@ pub enum AfterVersion {
 pub enum ListedVersion {
     /// A version.
     Version(FoundVersion),
-    /// Keys folded by the delimiter.
+    /// A common prefix, which stands for all the keys that the delimiter groups under it.
     Prefix(String),
 }
 
 /// A version, as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundVersion {
-    /// Its key.
+    /// The key that the version belongs to.
     pub key: String,
     /// The version.
     pub version: Version,
-    /// The id that it had in another store.
+    /// The id that the version had in another store, if it was imported or replicated from one.
     pub original_id: Option<String>,
-    /// Whether it is the newest of its key.
+    /// Whether this is the newest version of its key.
     pub is_latest: bool,
     /// The object's summary and the owner of its chunks. `None` for a delete marker.
     pub object: Option<(ObjectSummary, BodyOwner)>,
-    /// Which snapshots hold it.
+    /// The bucket generations in which the version was written and replaced. They determine which snapshots hold it.
     pub stamp: Stamp,
 }
 
 impl VersionPage {
-    /// Takes out the entries that are versions.
+    /// Empties the page, and yields its versions without the common prefixes.
     pub fn take_versions(&mut self) -> impl Iterator<Item = FoundVersion> {
         self.entries.drain(..).filter_map(|entry| match entry {
             ListedVersion::Version(it) => Some(it),
@@ -128,7 +129,7 @@ impl VersionPage {
 }
 
 impl ListedVersion {
-    /// What a page that ends with it continues after.
+    /// Returns the marker for continuing after this entry: its key and version id, or its common prefix.
     pub(crate) fn position(&self) -> (String, Option<Ballot>) {
         match self {
             Self::Version(it) => (it.key.clone(), Some(it.version.id)),
@@ -142,18 +143,18 @@ impl ListedVersion {
 pub struct VersionPage {
     /// The entries.
     pub entries: Vec<ListedVersion>,
-    /// Set if there may be more: the key and version, or the common prefix, to continue after. A page that timed out after
-    /// finding only removed versions has no entries, and this says how far it got.
+    /// The key and version, or the common prefix, after which the next page starts. `None` if the listing is complete. Even an
+    /// empty page can have a marker, if it timed out after finding only removed versions.
     pub next: Option<(String, Option<Ballot>)>,
 }
 
 /// A part of an open upload, as returned by a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedPart {
-    /// 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     pub number: u16,
     /// The part.
     pub part: ringfort_types::manifest::PartHead,
-    /// The chunks of the parts that it has replaced.
+    /// The chunks of earlier uploads of the same part number, which this part has replaced.
     pub replaced: Vec<ChunkRef>,
 }

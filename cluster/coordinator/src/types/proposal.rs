@@ -8,7 +8,7 @@ use ringfort_ring::register::operations::OperationRecord;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
-/// What a proposal finds, inside the round.
+/// The input to a proposal's `decide` callback: the register's current value, and facts about this attempt.
 #[derive(Debug)]
 pub struct Seen<'a, S> {
     /// The value; `None` for the empty register.
@@ -21,14 +21,17 @@ pub struct Seen<'a, S> {
     pub rows: &'a [FoundRow],
     /// The time by the replicas' clocks. Unknown in the system bucket, where nothing expires.
     pub clocks: ClockBounds,
-    /// The generation with which this attempt stamps versions; `None` if the bucket has no snapshots.
+    /// The bucket generation to record in new versions, which tells the snapshots that they belong to. `None` if the bucket has
+    /// no snapshots.
     pub generation: Option<Generation>,
 }
 
 impl<S> Seen<'_, S> {
-    /// The time that users see for this write, in milliseconds since 1970. It is never earlier than `before_ms`, the time of the
-    /// write that it replaces. Like the order of writes it follows the ballot, unless replicas asked for that ballot and it does
-    /// not come from a clock. If the replicas' clocks disagree with it, theirs count.
+    /// Returns the date that users see for this write, in milliseconds since 1970.
+    ///
+    /// The date is normally the ballot's time, so that dates follow the order of writes. If the replicas demanded the ballot, it
+    /// does not come from a clock, and `now_ms` is used instead. Either time is corrected if the replicas' clocks disagree with
+    /// it. The result is never earlier than `before_ms`, the date of the write that this one replaces.
     #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
@@ -38,8 +41,10 @@ impl<S> Seen<'_, S> {
         self.clocks.correct(written_ms).max(before_ms)
     }
 
-    /// Whether a majority of the replicas agrees that this time has come. By promising, they have compared the ballot with their
-    /// clocks, unless they asked for it.
+    /// Whether a majority of the replicas agrees that `time_ms` has come.
+    ///
+    /// Replicas refuse ballots that are ahead of their clocks, so their promises vouch for the ballot's time. They skip that
+    /// check for a ballot that they demanded themselves; samples of their clocks decide in that case.
     #[must_use]
     pub fn has_reached(&self, time_ms: u64) -> bool {
         if self.ballot.is_asked() {
@@ -53,65 +58,67 @@ impl<S> Seen<'_, S> {
 /// What a proposal decides to do with the value seen. Evaluated again in each attempt.
 #[derive(Debug)]
 pub enum Change<S, R> {
-    /// Write this value. The coordinator fills in its `operations`: those of the value seen, plus this one. `answer` is stored
-    /// with it so that a retry can be answered.
+    /// Write this value. The coordinator fills in the value's list of recent `operations`, and adds this operation to it together
+    /// with `answer`, so that a retry can be answered.
     Write {
         /// The new value.
         state: S,
-        /// Its inline body.
+        /// The new value's inline body.
         body: InlineBody,
-        /// The answer for a retry of the same invocation.
+        /// What to answer if the client retries the same request.
         answer: Vec<u8>,
     },
-    /// Write these version rows first, and then `then`, which is a [`Change::Write`]. An attempt does this only if the value seen
-    /// is known to be chosen. Otherwise it settles that value first.
+    /// Write some version rows first, and then the key's new value. `then` must be a [`Change::Write`]. The rows derive from the
+    /// value seen, so if that value is not known to be chosen, the proposal first gets it chosen and decides again.
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
-        /// Whether a row carries the change itself, because the feature level allows no overrides. A rival may overwrite that row
-        /// unless this very attempt is chosen. So no retry recognises the write; it is applied again.
+        /// Whether an older version is changed directly in its row, because the cluster's feature level does not let the key's
+        /// value record such changes. A competing writer may overwrite that row unless this very attempt succeeds. So a retry
+        /// must not treat the write as done, and applies it again.
         is_in_place: bool,
         /// Whether full disks refuse the write, even if [`crate::RegisterState::adds_to`] finds nothing new in the value.
         needs_room: bool,
         /// The new value.
         then: Box<Change<S, R>>,
     },
-    /// A condition fails, or there is nothing to do: write nothing and answer this, once it is definite.
+    /// Write nothing, because a condition fails or there is nothing to do. The caller gets this answer once the value seen is
+    /// known to be chosen.
     Refuse(R),
     /// Read these version rows, and then decide again in the same attempt.
     ReadRows(Vec<RowRead>),
 }
 
-/// A version's row that a decision needs.
+/// A request to read the row of an older version, which a proposal needs before it can decide.
 #[derive(Clone, Copy, Debug)]
 pub struct RowRead {
-    /// The version.
+    /// The version's id.
     pub id: Ballot,
-    /// Whether it needs the inline body too.
+    /// Whether the row's inline body is needed too.
     pub body: BodyNeed,
 }
 
 /// How much a reader needs a row's inline body, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BodyNeed {
-    /// Not at all.
+    /// The body is not read.
     None,
-    /// It does without if no replica can supply the body now.
+    /// The body is read if a replica can supply it now. Otherwise the read succeeds without it.
     IfIntact,
-    /// The read fails without it.
+    /// The read fails without the body.
     Required,
 }
 
 /// A version's row as a proposal has read it.
 #[derive(Debug)]
 pub struct FoundRow {
-    /// The version.
+    /// The version's id.
     pub id: Ballot,
     /// The row's value; `None` for the empty register.
     pub state: Option<KeyState>,
-    /// Its inline body; `None` if it has one that was not read.
+    /// The row's inline body. `None` if the row has a body that was not read.
     pub body: Option<Bytes>,
-    /// What the read asked for.
+    /// Whether the read asked for the inline body.
     pub asked: BodyNeed,
 }
 
@@ -120,36 +127,36 @@ pub struct FoundRow {
 pub struct RowWrite {
     /// The row to write.
     pub row: RowKey,
-    /// Its encoded state.
+    /// The row's encoded state.
     pub state: Bytes,
-    /// Its inline body. `Keep` means the body of the key's value.
+    /// The row's inline body. `Keep` copies the inline body of the key's current value.
     pub body: InlineBody,
 }
 
 /// Which inline body goes with a new value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InlineBody {
-    /// None, or an empty one.
+    /// The value has no inline body, or an empty one.
     None,
     /// A new body.
     New(Bytes),
-    /// The body of the value seen: the head does not change.
+    /// The value keeps the inline body of the value that it replaces.
     Keep,
 }
 
 /// How a proposal ended.
 #[derive(Debug)]
 pub enum Proposed<S, R> {
-    /// The new value is chosen.
+    /// The new value is chosen: a majority of the replicas has stored it.
     Written {
-        /// At this ballot.
+        /// The ballot at which the value was written.
         ballot: Ballot,
         /// The new value.
         state: S,
-        /// The value that it replaced.
+        /// The previous value, or `None` if the register was empty.
         replaced: Option<S>,
     },
-    /// This operation, or an earlier try of the same invocation, had been applied already.
+    /// This operation, or the client's earlier try of the same request, had been applied already.
     AlreadyDone {
         /// The stored answer, and the ballot that applied the operation.
         record: OperationRecord,

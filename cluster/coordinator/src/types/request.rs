@@ -1,4 +1,4 @@
-//! What a request names, and what a read or a repair returns.
+//! The types that identify a request's bucket and operation, and the results of reads and repairs.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -8,20 +8,21 @@ use ringfort_types::id::{BucketId, InvocationDigest, OperationId, UploadId};
 use ringfort_types::manifest::ChunkRef;
 use tokio::time::Instant;
 
-/// A bucket, as every request to its rows must name it.
+/// What every request must know about a bucket to find its rows and be accepted by their replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketRef {
-    /// Its id.
+    /// The bucket's id.
     pub id: BucketId,
-    /// The generation of the bucket's rules that the request was checked against.
+    /// The generation (version) of the bucket's settings that the request was checked against. Replicas refuse outdated ones.
     pub generation: Generation,
-    /// K, the number of its index shards.
+    /// The number of shards into which the bucket's keys are hashed.
     pub shard_count: u16,
-    /// Overrides the partition that K would give. Used by repair, which knows a row's partition but not its bucket.
+    /// The partition to use, instead of the one that the key's shard maps to. Repair sets it, because it knows a row's partition
+    /// but not the bucket's shard count.
     pub partition: Option<PartitionId>,
-    /// Its newest snapshot. While it has one, versions are stamped.
+    /// The bucket's newest snapshot. While the bucket has snapshots, each new version records the generation that wrote it.
     pub latest_snapshot: Option<Generation>,
-    /// Whether listings of versions and reads by position include those that only snapshots show.
+    /// Whether listings and reads of versions include hidden versions: those that were deleted, but are kept for a snapshot.
     pub sees_hidden: bool,
 }
 
@@ -36,14 +37,15 @@ impl BucketRef {
         sees_hidden: false,
     };
 
-    /// The bucket with its hidden versions, for whatever reads a snapshot or looks after stored bytes.
+    /// Returns a reference that also sees hidden versions: those that were deleted, but are kept for a snapshot. Use it to read a
+    /// snapshot, or in jobs that must visit all stored bytes.
     #[must_use]
     pub const fn with_hidden(mut self) -> Self {
         self.sees_hidden = true;
         self
     }
 
-    /// The bucket of a row as a replica knows it: by the row's partition and the generation that it holds.
+    /// Builds a reference from what a replica knows about a row: the bucket's id and generation, and the row's partition.
     #[must_use]
     pub fn of_row(id: BucketId, generation: Generation, partition: PartitionId) -> Self {
         Self {
@@ -59,24 +61,26 @@ impl BucketRef {
 
 /// Tells a proposal whether it may go on after its bucket has changed.
 pub trait BucketFollower: Sync {
-    /// The bucket as it is now, unless the change affects what the proposal decides or whether it is allowed.
+    /// Looks the bucket up again, and returns its current reference. Returns `None` if the proposal must stop, because the change
+    /// affects what it decides or whether it is allowed.
     fn follow(&self) -> BoxFuture<'_, Option<BucketRef>>;
-    /// What it has last returned, and that bucket's snapshots.
+    /// Returns the bucket that [`Self::follow`] last returned, with that bucket's snapshots.
     fn followed(&self) -> Option<(BucketRef, Vec<Generation>)>;
 }
 
 /// One client operation. It stays the same across all of the coordinator's attempts.
 #[derive(Clone, Debug)]
 pub struct OperationContext {
-    /// Its identity.
+    /// The operation's random id and birth time.
     pub id: OperationId,
     /// Identifies an SDK's retries of the same invocation. `None` if the client sent no id.
     pub invocation: Option<InvocationDigest>,
-    /// Whether it may remove versions under governance retention.
+    /// Whether the operation may remove versions under governance retention.
     pub bypasses_governance: bool,
-    /// The bucket's snapshots, in ascending order. If they do not match the bucket, no version can be removed.
+    /// The bucket's snapshots, in ascending order. If the last is not the bucket's newest snapshot, no version can be removed.
     pub snapshots: Vec<Generation>,
-    /// Whether the value remembers it for retries. Bookkeeping that is safe to repeat must not push out the records of clients.
+    /// Whether the register's value keeps a record of this operation, by which a retry is recognised. A value keeps only a few
+    /// records, so bookkeeping that is safe to repeat sets this to `false` and leaves them to clients.
     pub is_recorded: bool,
     /// The deadline for the answer.
     pub deadline: Instant,
@@ -105,17 +109,17 @@ pub struct ReadRow<S> {
 /// A stored body that no register refers to yet. Each of its chunks is on a majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredBody {
-    /// Small: it rides with the Accept.
+    /// A small body, which is still in memory and will be stored in the key's row.
     Inline(Bytes),
-    /// In chunks.
+    /// A body that is stored in these chunks.
     Chunks(Vec<ChunkRef>),
 }
 
 /// The state of a row after repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairOutcome {
-    /// Every replica that answers has it.
+    /// Every replica that answers has the row's current value.
     Whole,
-    /// A lagging replica's disk has no room for it.
+    /// A replica is still behind, because its disk has no room for the value.
     NoRoom,
 }

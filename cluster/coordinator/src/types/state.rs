@@ -11,33 +11,35 @@ use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{DecodeError, KeyState, ObjectHead, PartState};
 use std::borrow::Cow;
 
-/// A register's state: a key's or a part's.
+/// The value of a register, without its inline body. A register holds either a key or one part of a multipart upload.
 pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
-    /// The bytes that are stored.
+    /// Encodes the state into the bytes that are stored.
     fn encode_state(&self) -> Bytes;
     /// Decodes the stored bytes.
     ///
     /// # Errors
-    /// If their version is unknown, or they are incomplete.
+    /// If the bytes have an unknown format version, or are incomplete.
     fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError>;
-    /// The recent operations that produced it.
+    /// Returns the records of the recent operations that produced this value.
     fn operations(&self) -> &RecentOperations;
-    /// The recent operations that produced it.
+    /// Like [`Self::operations`], but mutable.
     fn operations_mut(&mut self) -> &mut RecentOperations;
-    /// The length of its inline body in bytes, or 0 if it has none.
+    /// Returns the length of the value's inline body in bytes, or 0 if it has none.
     fn inline_len(&self) -> u64;
-    /// Whether it stores something that the previous value does not, apart from bookkeeping.
+    /// Whether this value stores something that `before` does not, apart from bookkeeping. Full disks refuse such a value.
     fn adds_to(&self, before: Option<&Self>) -> bool;
-    /// Called once the value is chosen: the time that replicas had to wait for has passed.
+    /// Clears the time before which replicas must not accept this value, such as the end of a retention. Call it once the value
+    /// is chosen, which proves that the time has passed.
     fn end_wait(&mut self);
-    /// Called if the value that this one replaces may not be chosen: carries over what must not be forgotten until it is.
+    /// Copies from `before` whatever must be remembered until `before` is chosen (accepted by a majority). Called when this value
+    /// replaces one that is not known to be chosen.
     fn keep_undecided(&mut self, before: &Self);
     /// Checks this value against the lock on the value that it replaces.
     ///
     /// # Errors
     /// If the write would remove a locked version.
     fn keep_lock(&mut self, before: &Self, now_ms: u64, may_bypass: bool) -> Result<(), Held>;
-    /// Whether it loses what the snapshot shows of the value that it replaces.
+    /// Whether replacing `before` with this value would lose a version that the snapshot shows.
     fn drops_from(&self, _snapshot: Generation, _before: &Self) -> bool {
         false
     }
@@ -88,8 +90,8 @@ impl RegisterState for KeyState {
         Self::end_wait(self);
     }
 
-    /// A listing of uploads omits rows that mention none, so the last mention may go only once its end is chosen
-    /// (docs/internals/design/listings.md).
+    /// Keeps the record of the last upload that ended. When listing uploads, replicas omit rows that mention no upload, open or
+    /// ended. So the last mention must stay until the upload's end is chosen (docs/internals/design/listings.md).
     fn keep_undecided(&mut self, before: &Self) {
         if self.ended.is_empty() {
             self.ended.extend(before.ended.last().cloned());
@@ -110,8 +112,11 @@ impl RegisterState for KeyState {
     }
 }
 
-/// Whether full disks refuse this change to a version, because it must not use up the reserve that deletions need.
-/// The extension `exempt` may grow. So may the records of label changes, or a full disk would refuse to release a legal hold.
+/// Whether changing a version from `old` to `new` needs free space. Full disks refuse such changes, to save their reserve for
+/// deletions.
+///
+/// Growth of the extension `exempt` does not count. Nor does growth of the records that track changes to tags, holds and ACLs, or
+/// a full disk would refuse to release a legal hold.
 pub(crate) fn change_needs_room(
     old: &ObjectHead,
     new: &ObjectHead,
@@ -131,7 +136,8 @@ pub(crate) fn change_needs_room(
             .filter(|(tag, _)| records.iter().chain(&exempt).all(|it| it.tag() != *tag));
         counted.map(|(_, bytes)| bytes.len()).sum()
     };
-    // Such a body has found its room elsewhere, and frees the old one.
+
+    // A body that has moved to another storage class or to a tier is stored there already, and frees its old space.
     let has_moved = new.owner != old.owner
         && (storage_class(&new.extensions) != storage_class(&old.extensions)
             || new.only_tiered().is_some());
