@@ -8,12 +8,13 @@ use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Callers can do without a digest, so they do not wait long for one.
+/// How long to wait for a digest. The wait is short, because callers can do without one.
 const DEADLINE: Duration = Duration::from_millis(100);
 
-/// Sums up the layout, and all rows in the system bucket's partition.
+/// A fingerprint of the layout version and of all rows in the system bucket's partition.
 ///
-/// A quorum has shown these same rows, and every chosen write is in each quorum. So no write was chosen between two equal digests.
+/// If two digests are equal, no write succeeded between them. That holds because a majority agreed on each digest, and every
+/// successful write is on at least one member of any majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogDigest {
     layout_version: u64,
@@ -21,7 +22,7 @@ pub struct CatalogDigest {
 }
 
 impl Coordinator {
-    /// The current digest. `None` unless a quorum answers soon, and agrees.
+    /// Returns the current digest, or `None` unless a majority of the replicas answers quickly and agrees.
     #[boxed]
     pub async fn catalog_digest(&self) -> Option<CatalogDigest> {
         let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
@@ -31,6 +32,7 @@ impl Coordinator {
             let request = DigestsRequest { replicas };
             asked.push(async move { (replica, self.ask_node(node, request).await) });
         }
+
         let (mut shown, deadline) = (Vec::new(), Instant::now() + DEADLINE);
         while let Ok(Some((replica, reply))) = timeout_at(deadline, asked.next()).await {
             let Some(digest) = reply.ok().and_then(|mut it| it.digests.pop()?) else {

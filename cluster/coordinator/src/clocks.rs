@@ -1,8 +1,10 @@
 //! The time by the clocks of a row's replicas (docs/internals/design/clocks.md).
 //!
-//! Retention and expiry count from the date of a write, so one process's clock must not decide that date. Replicas refuse
-//! ballots that are ahead of them, but not those that are behind, nor those that they asked for. Pings carry each node's clock,
-//! so a write needs a message of its own only if the last pings are old, or this process's clock has been set since.
+//! Retention and expiry count from the date of a write, so one process's clock must not decide that date. The ballot's time is
+//! not enough: replicas refuse a ballot that is ahead of their clocks, but not one that is behind, nor one that they demanded.
+//!
+//! Replies to the regular pings carry each node's clock. So a write has to ask for the time only if the last pings are old, or if
+//! this process's clock has been set since.
 
 use crate::propose::STRAGGLER;
 use crate::view::Place;
@@ -18,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Clocks that differ by no more than this agree.
 const TOLERANCE_MS: u64 = 500;
-/// How long a sample is used: several rounds of pings.
+/// How long a sample of a node's clock stays valid. This spans several rounds of pings.
 const SAMPLE_LIFETIME_MS: u64 = 5_000;
 
 /// The true time lies within these bounds, unless the clocks of a majority of the replicas are wrong.
@@ -31,13 +33,13 @@ pub struct ClockBounds {
 }
 
 impl ClockBounds {
-    /// No replica was asked.
+    /// Bounds that allow any time, for when no replica was asked.
     pub const UNKNOWN: Self = Self {
         earliest_ms: 0,
         latest_ms: u64::MAX,
     };
 
-    /// Combines the bounds of single clocks. `None` if they are no majority.
+    /// Combines the bounds of individual replicas' clocks. Returns `None` if those replicas are not a majority.
     fn of_majority(rule: &QuorumRule, clocks: &[(Replica, Self)]) -> Option<Self> {
         let most = |is_so: &dyn Fn(&Self) -> bool| {
             rule.holds(|replica| clocks.iter().any(|(of, it)| *of == replica && is_so(it)))
@@ -52,7 +54,7 @@ impl ClockBounds {
         })
     }
 
-    /// `time_ms` if the replicas agree with it, and otherwise the nearest time that they do show.
+    /// Returns `time_ms` if it is within the bounds, give or take the tolerance. Otherwise returns the nearest bound.
     pub(crate) fn correct(self, time_ms: u64) -> u64 {
         let nearest_ms = time_ms.min(self.latest_ms).max(self.earliest_ms);
         if nearest_ms.abs_diff(time_ms) > TOLERANCE_MS {
@@ -93,7 +95,8 @@ impl Sample {
         }
     }
 
-    /// Whatever has set this process's clock may have set the node's too, so that ends the sample's life.
+    /// Whether the sample is still valid. It expires with age, and when this process's clock jumps, because whatever set our
+    /// clock may have set the node's too.
     fn is_current(&self, now: Instant, own_ms: u64) -> bool {
         let age_ms = elapsed_ms(self.sent, now);
         let step_ms = own_ms.abs_diff(self.own_ms.saturating_add(age_ms));
@@ -123,7 +126,8 @@ impl Coordinator {
         Ok(reply)
     }
 
-    /// The time by the clocks of a partition's replicas. `None` if no majority tells it before the deadline.
+    /// Returns the time by the clocks of a partition's replicas, and pings them if necessary. Returns `None` if no majority
+    /// reports its time before the deadline.
     pub(crate) async fn clock_bounds(
         &self,
         place: &Place,
@@ -140,6 +144,7 @@ impl Coordinator {
                 Some(_) => deadline = deadline.min(Instant::now() + STRAGGLER),
                 None => {}
             }
+
             if asked.is_none() {
                 asked = Some(Instant::now());
                 for (_, node) in &recipients {
@@ -152,7 +157,8 @@ impl Coordinator {
         }
     }
 
-    /// How far this process's clock is ahead of those of the catalog's replicas, by the last pings; 0 if they agree.
+    /// Returns how far this process's clock is ahead of the clocks of the system bucket's replicas, or 0 if they agree. Returns
+    /// `None` if no majority of them has answered a recent ping.
     #[must_use]
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
@@ -162,7 +168,8 @@ impl Coordinator {
         i64::try_from(i128::from(own_ms) - i128::from(theirs_ms)).ok()
     }
 
-    /// The clocks whose samples are current or were taken since `asked`, and whether all other nodes are known to be silent.
+    /// Returns the clocks of the recipients whose sample is still valid, or was taken since `asked`. Also returns whether the
+    /// list is complete: whether all other recipients are known to be silent.
     fn sampled_clocks(
         &self,
         recipients: &[(Replica, NodeId)],
@@ -192,7 +199,7 @@ mod tests {
     const RIGHT: u64 = 50_000;
     const FAST: u64 = 90_000;
 
-    /// The bounds if so many of three replicas answer.
+    /// Returns the bounds for three replicas, of which only the first `clocks_ms.len()` answer.
     fn bounds(clocks_ms: &[u64]) -> Option<ClockBounds> {
         let replicas = [1, 2, 3].map(|n| Replica {
             disk: DiskId([n; 16]),

@@ -1,4 +1,5 @@
-//! Tells slow links from nodes that do not answer. Time limits are for the latter: work on a slow link waits.
+//! Distinguishes slow links from nodes that do not answer. Time limits are meant for silent nodes, so work on a slow link gets
+//! more time.
 
 use super::Coordinator;
 use super::types::BucketRef;
@@ -37,21 +38,22 @@ impl Links {
         })
     }
 
-    /// For the window of work that uses this lane.
+    /// Returns a function that says whether any link is congested in this lane, for use by a congestion window.
     pub(super) fn probe(&self, lane: Lane) -> impl Fn() -> bool + Send + Sync + use<> {
         let links = self.clone();
         move || links.is_any_congested(&[lane])
     }
 }
 
-/// How long to wait for the answers to calls that start now. The transport ends each call sooner, unless its link is slow.
+/// Returns the latest time to wait for the answers to calls that start now. The transport times each call out sooner, unless its
+/// link is slow.
 pub(super) fn round_deadline() -> Instant {
     Instant::now() + TRANSFER_MAX
 }
 
 impl Coordinator {
-    /// Waits for this process's earlier writes of a row: until `deadline`, or longer if a slow link holds them up. Returns the turn
-    /// and the operation's new deadline.
+    /// Waits until this process's earlier writes to the row have finished. Returns a guard that keeps later writes waiting, and
+    /// the operation's deadline, which is extended if a slow link causes the wait. Returns `None` if the deadline passes.
     pub(super) async fn row_turn<'a>(
         &'a self,
         bucket: BucketRef,

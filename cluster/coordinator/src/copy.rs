@@ -1,6 +1,7 @@
-//! Copies sealed chunks for another owner: as links where that is possible, and else as ciphertext.
+//! Copies sealed chunks for another owner. Where possible, a copy is a *link*: a second id for bytes that the disks hold already.
+//! Otherwise the ciphertext is read and stored again.
 //!
-//! Each copy has an id of its own, so nothing but a disk knows that two chunks share their bytes.
+//! Each copy has an id of its own, so only the disks know that two chunks share their bytes.
 
 use super::{Body, Coordinator, ReadError, StoredBody, WriteError, metrics};
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
@@ -17,33 +18,33 @@ use tokio::sync::Semaphore;
 /// How many chunks of one body are linked at once. Links that arrive together share a disk's fsync.
 const CHUNKS_AT_ONCE: usize = 64;
 
-/// Why a copy moves bytes instead of linking them.
+/// Why a copy reads and stores the bytes again, instead of linking to the source's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveReason {
     /// The cluster is below feature level 4.
     Level,
-    /// The body or the chunk is short.
+    /// The body or the chunk is too short to be linked.
     Small,
-    /// A range holds only part of the chunk.
+    /// The copied range covers only part of the chunk.
     Cut,
-    /// The copy belongs in other partitions than its source.
+    /// The copy's storage class puts it in other partitions than the source.
     Class,
-    /// The source is in a tier.
+    /// The source's body is in a tier, that is, in another store.
     Tier,
-    /// The source was written below feature level 3.
+    /// The source is not sealed (encrypted), because it was written below feature level 3.
     Unsealed,
     /// The copy has another kind of encryption or another key, or is a part with SSE-KMS or SSE-C.
     Encryption,
     /// The upload has another data key than the source.
     UploadKey,
-    /// Too few members are serving.
+    /// Too few members of the chunk's partition are serving.
     Unavailable,
-    /// Members could not link.
+    /// Members of the chunk's partition declined to link it, for this reason.
     Declined(LinkObstacle),
 }
 
 impl MoveReason {
-    /// Its name in metrics.
+    /// Returns the value of the `reason` label in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -72,13 +73,13 @@ pub enum CopyError {
     Write(#[from] WriteError),
 }
 
-/// The body that copies become part of.
+/// Describes the new body that the copied chunks will belong to.
 pub struct CopyDestination {
     /// Who owns the copies.
     pub owner: ChunkOwner,
-    /// Its S3 storage class; `None` is `STANDARD`.
+    /// The new body's S3 storage class. `None` means `STANDARD`.
     pub class: Option<String>,
-    /// The source's data key, as the new body stores it. `None` if the caller places the body itself.
+    /// The source's data key, in the form in which the new body stores it. `None` if the caller records the key itself.
     pub key: Option<BodyKey>,
 }
 
@@ -90,17 +91,17 @@ impl Coordinator {
             .is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
     }
 
-    /// Whether a copy of a sealed chunk in the storage class `class` may be a link.
+    /// Checks whether a sealed chunk can be copied into the storage class `class` as a link, without moving its bytes.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why the bytes must be moved instead.
     pub fn check_link(&self, source: &ChunkRef, class: Option<&str>) -> Result<(), MoveReason> {
         let layout = self.layout().filter(|_| self.may_link());
         let layout = layout.ok_or(MoveReason::Level)?;
         if ChunkHome::of_chunk(source.id.0) != layout.home_for(class.and_then(ClassName::parse)) {
             return Err(MoveReason::Class);
         }
-        // The slots of a pool's small chunk depend on its id.
+        // In a pool, a small chunk's id decides which members hold it. Its copy could belong on members that lack the bytes.
         let is_small = PieceId::parse(source.id.0).is_some_and(|id| id.piece() == Piece::Small);
         if is_small || (source.len as usize) < self.coded_min_bytes() {
             return Err(MoveReason::Small);
@@ -111,7 +112,7 @@ impl Coordinator {
     /// Stores a copy of each of these sealed chunks, as durably as an upload would. If it fails or is cancelled, the copies are deleted.
     ///
     /// # Errors
-    /// If a chunk could not be linked, and then not read or not stored.
+    /// If a chunk could not be linked, and reading or storing its bytes failed too.
     #[boxed]
     pub async fn copy_chunks(
         &self,
@@ -135,7 +136,8 @@ impl Coordinator {
         }
     }
 
-    /// `moves` limits how many chunks of the body are in memory.
+    /// Copies one chunk: as a link if possible, and otherwise by reading and storing it. `moves` limits how many chunks of the
+    /// body are in memory.
     #[boxed]
     async fn copy_chunk(
         &self,
@@ -152,7 +154,7 @@ impl Coordinator {
             Err(reason) => (reason, None),
             Ok(id) => {
                 let copy = ChunkRef { id, ..source };
-                // Made before the first request, so that it deletes the links whatever happens next.
+                // Create the body before the first request. Dropping it deletes the links, whatever happens next.
                 let linked = self.pending_body(vec![copy], to);
                 let Err(reason) = self.link_chunk(source, copy, &to.owner).await else {
                     metrics::copy_linked(plain_len);
@@ -161,13 +163,16 @@ impl Coordinator {
                 (reason, Some((copy, linked)))
             }
         };
+
+        // The chunk could not be linked, so move its bytes.
         let _turn = moves.acquire().await;
         let mut writer = self.body_writer(to.owner.clone(), 0, None).in_class(class);
         let memory = writer.reserve_sealed(source.len as usize).await?;
         let data = memory.attach(self.read_chunk(source, 0..source.len).await?);
         match partly_linked.filter(|(copy, _)| self.can_store(copy.id)) {
             Some((copy, mut linked)) => {
-                // The same bytes under the same id, so the members that have linked write nothing. The writer deletes it from now on.
+                // Reuse the link's id, so that members that have linked already write nothing. From here on, the writer is
+                // responsible for deleting the chunk on failure.
                 linked.keep();
                 writer.push_sealed_as(copy, data).await?;
             }

@@ -1,4 +1,4 @@
-//! Where a new chunk goes. Its id decides that, so placing a chunk means drawing an id.
+//! Decides where a new chunk goes. A chunk's id determines its partition, so placing a chunk means picking its id.
 
 use super::Coordinator;
 use super::view::{ClusterView, Place};
@@ -11,20 +11,21 @@ use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
 use std::sync::Arc;
 
-/// A shorter chunk stays whole: its fragments would cost more in requests and records than they save.
+/// The length of the shortest chunk that is erasure-coded. The fragments of a shorter chunk would cost more in requests and
+/// records than they save.
 pub const CODED_MIN_BYTES: usize = 64 * 1024;
 /// How many random ids to try for a chunk, to find one whose members are serving.
 const DRAWS_MAX: usize = 64;
-/// How many ids to try for a link. Each hits its partition with a chance of one in a few thousand at worst.
+/// How many ids to try, to find one in a given partition. At worst, one id in a few thousand fits.
 const LINK_DRAWS_MAX: u32 = 1 << 20;
 
-/// What decides where a chunk belongs.
+/// The properties of a chunk that decide where it is stored.
 #[derive(Clone, Copy)]
 pub(super) struct ChunkSpec {
-    /// `None` is `STANDARD`.
+    /// The chunk's storage class. `None` means `STANDARD`.
     pub(super) class: Option<ClassName>,
     pub(super) is_sealed: bool,
-    /// As stored.
+    /// The chunk's stored length, after any encryption.
     pub(super) len: u32,
 }
 
@@ -37,8 +38,8 @@ impl Coordinator {
                 .is_some_and(|it| it.home_for(class) != it.home_for(None))
     }
 
-    /// An id whose partition can take the chunk now, if there is one. A large body has chunks in many partitions, and must not
-    /// need them all.
+    /// Picks a random id for a new chunk, if possible in a partition that can store the chunk now. Otherwise a large body, whose
+    /// chunks spread over many partitions, would fail whenever any of them is down.
     pub(super) fn draw_chunk_id(&self, spec: ChunkSpec) -> ChunkId {
         let draw = || self.chunk_id(spec, self.environment().random_id());
         let mut drawn = std::iter::repeat_with(draw).take(DRAWS_MAX);
@@ -58,12 +59,12 @@ impl Coordinator {
             .find(|id| placement.partition_of(id.0) == partition)
     }
 
-    /// The shortest chunk that is coded or linked.
+    /// Returns the length of the shortest chunk that is erasure-coded or linked.
     pub(super) fn coded_min_bytes(&self) -> usize {
         CODED_MIN_BYTES.min(self.inner.options.chunk_bytes / 2)
     }
 
-    /// Turns random bytes into an id where such chunks belong now.
+    /// Turns random bytes into a chunk id that maps to the partitions where the current layout keeps chunks like `spec`.
     pub(super) fn chunk_id(&self, spec: ChunkSpec, random: [u8; 16]) -> ChunkId {
         let standard = ChunkId(ChunkHome::Standard.chunk_id(random));
         let Some(layout) = self.layout() else {
@@ -75,7 +76,8 @@ impl Coordinator {
         };
         let coded_min = self.coded_min_bytes();
         if !spec.is_sealed {
-            // Pieces travel outside TLS. This is a chunk list, or a part of an upload that began before sealing.
+            // Keep unencrypted chunks out of pools, whose pieces travel outside TLS. Such a chunk holds a chunk list, or a part
+            // of an upload that began before the cluster sealed bodies.
             standard
         } else if (spec.len as usize) < coded_min || Geometry::new(spec.len, code.k()).is_none() {
             ChunkId(piece.with(Piece::Small).to_bytes())
@@ -95,7 +97,7 @@ impl Coordinator {
 }
 
 impl ClusterView {
-    /// `None` if the chunk's pool is dropped, or about to be.
+    /// Returns where to store a new chunk, or `None` if its pool has been dropped or is about to be.
     pub(super) fn place_new_chunk(self: &Arc<Self>, id: ChunkId) -> Option<Place> {
         let is_closed = self
             .layout
@@ -105,7 +107,7 @@ impl ClusterView {
     }
 }
 
-/// The code that cuts a chunk into fragments. `None` if it is replicated, or small.
+/// Returns a chunk's erasure code, or `None` if the chunk is replicated or too small to be coded.
 pub(super) fn code_of(layout: &Layout, id: ChunkId) -> Option<Code> {
     PieceId::parse(id.0).filter(|id| id.piece() == Piece::Whole)?;
     layout.code_of(layout.chunk_placement().partition_of(id.0))

@@ -1,7 +1,7 @@
 //! Lets a download finish although its object is replaced or deleted (docs/internals/design/garbage.md).
 //!
-//! This process tells all nodes which bodies it is reading, again and again, and they postpone deleting these. A hold lapses by
-//! itself, so a body that nobody reads goes after the usual grace period, and a process that dies keeps nothing.
+//! This process regularly tells all nodes which bodies it is reading, and the nodes postpone deleting them. Such a *hold* expires
+//! unless it is renewed. So a body that nobody reads is deleted after the usual grace period, even if this process dies.
 
 use crate::{BodyStream, Coordinator, Inner};
 use bytes::Bytes;
@@ -18,11 +18,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A download holds its body for this long, and for the time that the body takes at [`BYTES_PER_SECOND_MIN`].
+/// A download protects its body from deletion for at most this long, plus the time that the body takes to read at
+/// [`BYTES_PER_SECOND_MIN`].
 const HOLD_MIN: Duration = Duration::from_hours(1);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const HOLD_MAX: Duration = Duration::from_hours(7 * 24);
-/// So many in a row may be lost.
+/// How many times per grace period a download renews the hold on its body, so that the hold survives lost renewals.
 const RENEWALS_PER_GRACE: u32 = 12;
 const RENEW_EVERY_MIN: Duration = Duration::from_millis(100);
 const BODIES_PER_REQUEST: usize = 10_000;
@@ -32,7 +33,7 @@ const BODIES_PER_REQUEST: usize = 10_000;
 pub(crate) struct Downloads {
     running: BTreeMap<u64, Download>,
     next_number: u64,
-    /// Whether the task that renews their holds is running.
+    /// Whether the task that renews the downloads' holds is running.
     is_renewing: bool,
 }
 
@@ -42,7 +43,7 @@ struct Download {
     hold: Duration,
 }
 
-/// Ends a download when it is dropped.
+/// Removes a download from the running ones when dropped, so that its hold is no longer renewed.
 struct DownloadGuard {
     downloads: Arc<Mutex<Downloads>>,
     number: u64,
@@ -63,16 +64,19 @@ impl Coordinator {
             began: Instant::now(),
             hold: hold_for(size),
         };
+
         let mut downloads = self.inner.downloads.lock();
         let number = downloads.next_number;
         downloads.next_number += 1;
         downloads.running.insert(number, download);
         let was_renewing = std::mem::replace(&mut downloads.is_renewing, true);
         drop(downloads);
+
         if !was_renewing {
             let every = (self.delete_grace() / RENEWALS_PER_GRACE).max(RENEW_EVERY_MIN);
             spawn_boxed(renew_holds(Arc::downgrade(&self.inner), every));
         }
+
         let guard = DownloadGuard {
             downloads: Arc::clone(&self.inner.downloads),
             number,
@@ -82,7 +86,8 @@ impl Coordinator {
         }))
     }
 
-    /// Those of these bodies that a download through any gateway holds. If no node answers, all may be.
+    /// Returns the bodies among `bodies` that are still being downloaded, through any gateway. If no node answers, returns all of
+    /// them, to be safe.
     #[boxed]
     pub async fn held_bodies(&self, bodies: Vec<BodyOwner>) -> Vec<BodyOwner> {
         let layout = self.layout();
@@ -102,7 +107,8 @@ impl Coordinator {
         replies.into_iter().flat_map(|it| it.held).collect()
     }
 
-    /// Waits for no answer, so that a silent node delays no renewal at the others.
+    /// Asks every node to postpone deleting `bodies`. Does not wait for answers, so that a silent node cannot delay the next
+    /// renewal.
     fn send_holds(&self, bodies: &[BodyOwner]) {
         let layout = self.layout();
         let Some(layout) = layout.filter(|it| it.level >= level::DOWNLOAD_HOLDS) else {
@@ -125,7 +131,8 @@ impl Coordinator {
     }
 }
 
-/// Ends when no download runs. It does not keep the coordinator alive.
+/// Keeps renewing the holds that protect running downloads from deletion. Ends when no download is left, or the coordinator is
+/// gone.
 async fn renew_holds(inner: Weak<Inner>, every: Duration) {
     loop {
         sleep(every).await;
@@ -136,7 +143,7 @@ async fn renew_holds(inner: Weak<Inner>, every: Duration) {
                 downloads.is_renewing = false;
                 return;
             }
-            // Most downloads are over within a moment, and the grace period covers those.
+            // Skip downloads that have only just begun. Most end within a moment, and the grace period covers those.
             let needs_hold = |it: &&Download| (every / 4..it.hold).contains(&it.began.elapsed());
             let running = downloads.running.values();
             running.filter(needs_hold).map(|it| it.body).collect()
@@ -145,7 +152,8 @@ async fn renew_holds(inner: Weak<Inner>, every: Duration) {
     }
 }
 
-/// For how long a download holds a body of this size. Without a limit, one slow client could keep its space for ever.
+/// Returns how long a download may keep a body of this size from being deleted. Without a limit, one slow client could tie up the
+/// body's space for ever.
 fn hold_for(size: u64) -> Duration {
     (HOLD_MIN + Duration::from_secs(size / BYTES_PER_SECOND_MIN)).min(HOLD_MAX)
 }

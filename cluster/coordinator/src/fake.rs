@@ -1,5 +1,5 @@
-//! A cluster in memory for the coordinator's tests: three replicas of one partition that go by `ring`'s acceptor, and
-//! answer otherwise where a test says so. No disk, no restart, and lists of the whole bucket only.
+//! An in-memory cluster for the coordinator's tests: one partition with three replicas. They follow the rules of `ring`'s
+//! acceptor, unless a test scripts other answers. There are no disks or restarts, and a listing always returns the whole bucket.
 
 use super::{Coordinator, CoordinatorOptions};
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// What a node answers.
 pub(super) type Reply = Result<(Response, Bytes), CallError>;
-/// Answers instead of a node, where it answers at all.
+/// Intercepts a request to the node with this index. Returns the reply, or `None` to let the node answer.
 type Script = dyn Fn(usize, &Request) -> Option<Reply> + Send + Sync;
 
 #[derive(Default)]
@@ -33,13 +33,13 @@ pub(super) struct FakeNode {
     pub(super) chunks: HashMap<ChunkId, Bytes>,
     pub(super) noted: Vec<ChunkId>,
     pub(super) verified: Vec<ChunkId>,
-    /// What it found on its disk when it started.
+    /// The promise horizon, as if found on disk after a restart. The node refuses all ballots up to this time.
     pub(super) horizon: Timestamp,
     pub(super) generation: Generation,
     pub(super) floor: Ballot,
     pub(super) bound: Timestamp,
     pub(super) is_full: bool,
-    /// How far its clock is behind the others'.
+    /// How far this node's clock is behind the cluster's clock.
     pub(super) behind_ms: u64,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct FakeRow {
     pub(super) body: Bytes,
 }
 
-/// A bottleneck that all calls pass in order. A call that is given up has used it all the same.
+/// A bottleneck that all calls pass in order. Even a call that is cancelled uses up its share of time.
 pub(super) struct Link {
     pub(super) per_call: Duration,
     pub(super) free_at: Instant,
@@ -76,14 +76,14 @@ pub(super) struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// The cluster, and a coordinator over it. The sender keeps the layout in force.
+    /// Returns a cluster, a coordinator for it, and the sender of their layout, which the test must keep alive.
     pub(super) fn new(
         options: CoordinatorOptions,
     ) -> (Self, Coordinator, watch::Sender<Option<Arc<Layout>>>) {
         Self::in_time(Environment::os(), options)
     }
 
-    /// Like `new`, but all processes share one clock.
+    /// Like `new`, but the coordinator and all nodes use the clock of `environment`.
     pub(super) fn in_time(
         environment: Environment,
         options: CoordinatorOptions,
@@ -100,7 +100,7 @@ impl FakeCluster {
         (cluster, coordinator, sender)
     }
 
-    /// From now on asked before any node.
+    /// Installs a script that sees every request first, and may answer instead of the node.
     pub(super) fn script(
         &self,
         script: impl Fn(usize, &Request) -> Option<Reply> + Send + Sync + 'static,
@@ -150,7 +150,7 @@ impl Transport for FakeCluster {
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
         let cluster = self.clone();
         Box::pin(async move {
-            // As over a network: nobody answers within the call.
+            // Yield, because over a real network no answer arrives immediately.
             tokio::task::yield_now().await;
             let takes = cluster.link.lock().as_mut().map(Link::carry);
             if let Some(takes) = takes

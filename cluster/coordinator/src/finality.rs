@@ -1,8 +1,8 @@
-//! Decides every write that was under way when a generation began, so that a snapshot can no longer change.
+//! Makes a snapshot final, by deciding every write that was in flight when the snapshot raised the bucket's generation.
 //!
-//! Such a write may have reached a single replica, and a repair could choose it at any time. So first *all* members take the
-//! generation, after which none accepts an older write. Then they are compared, as in a sweep. A key is decided once a value is chosen
-//! at or above every ballot that a member holds.
+//! Such a write may have reached only one replica, and a repair could complete it at any later time. So first *all* members store
+//! the new generation, after which none accepts an older write. Then their rows are compared. A key is decided once a majority
+//! holds a value at or above every ballot that any member has for it.
 
 use super::list::places_of;
 use super::raise::Reach;
@@ -25,14 +25,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PARTITIONS_AT_ONCE: usize = 16;
-/// How often the sums of a partition are compared. Writes in flight make leaves differ for a moment, and once equal is enough.
+/// How many times the members' checksums are compared before any rows are read. Writes in flight make checksums differ for a
+/// moment, and it is enough for each checksum to match once.
 const LOOKS: usize = 12;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(15);
 const ROWS_PER_PAGE: u16 = 1_000;
 
 impl Coordinator {
-    /// Decides every write to the bucket's keys that was checked against a generation before this one. If the replicas agree, it
-    /// reads no rows.
+    /// Decides every write to the bucket's keys that was checked against a generation older than `bucket`'s. Reads no rows if the
+    /// replicas' checksums agree.
     ///
     /// # Errors
     /// If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
@@ -41,7 +42,8 @@ impl Coordinator {
         let view = self.view().ok_or_else(|| {
             ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
         })?;
-        // These are the places before the raise: if the layout changes meanwhile, their epochs are refused.
+        // Look up the members before raising the generation. If the layout changes meanwhile, the requests below then fail,
+        // because their epochs are outdated.
         let places = places_of(bucket, &view);
         self.raise_on(bucket, bucket.generation, Reach::All).await?;
         let settled: Vec<_> = places
@@ -60,7 +62,8 @@ impl Coordinator {
                 leaves &= self.differing_leaves(place).await?;
             }
         }
-        // No key is that small.
+
+        // Start the scan after "\0", which sorts before every real key.
         let first = ObjectKey::parse("\0").filter(|_| leaves != 0);
         let mut after = first.map(|key| RowKey::object(bucket.id, key));
         while let Some(from) = after {
@@ -75,7 +78,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The leaves in which any two members differ, as a mask.
+    /// Compares the members' checksum trees, and returns a bit mask of the leaves in which any two differ.
     async fn differing_leaves(&self, place: &Place) -> Result<u32, ReadError> {
         let sums = place.recipients().into_iter().map(|(to, node)| async move {
             let replicas = vec![(to, place.partition, place.epoch)];
@@ -113,7 +116,8 @@ impl Coordinator {
         }
     }
 
-    /// Gets a value chosen at `highest` or above. Usually the write was only in flight, and a read shows that.
+    /// Makes sure that a majority holds the row at the ballot `highest` or above. Usually the write was only in flight, and a
+    /// read shows that it has finished.
     async fn decide_above(
         &self,
         bucket: BucketRef,
@@ -121,7 +125,7 @@ impl Coordinator {
         row: &RowKey,
         highest: Ballot,
     ) -> Result<(), ReadError> {
-        // Later snapshots must not make this one start over.
+        // Use the bucket's newest generation, so that taking another snapshot does not make this work start over.
         let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
         let current = current.await?;
         if self.read::<KeyState>(current, row, false).await?.ballot < highest {
@@ -144,8 +148,9 @@ fn not_voting(place: &Place, node: NodeId) -> ReadError {
     ReadError::NotEnoughReplicas(format!("{node}: does not vote in partition {partition}"))
 }
 
-/// Compares one page from each member, which all begin after `from`. Returns the keys of that bucket whose highest ballot is not
-/// known to be chosen, and where the next pages begin. Version rows do not matter: their key says which of them count.
+/// Compares one page of rows from each member. All pages begin after `from`. Returns the keys in `from`'s bucket whose highest
+/// ballot is not on a majority, and the position where the next pages begin. Ignores the rows of older versions, because their
+/// key's value decides which of them count.
 fn compare(
     rule: &QuorumRule,
     from: &RowKey,
@@ -154,6 +159,7 @@ fn compare(
     let is_of_bucket = |row: &RowKey| row.bucket == from.bucket && row.part.is_none();
     let ends = pages.iter().filter_map(|(_, page)| page.examined.clone());
     let end = ends.filter(is_of_bucket).min();
+
     let mut accepted: BTreeMap<RowKey, Vec<(Ballot, Replica)>> = BTreeMap::new();
     for (member, page) in pages {
         for (row, _, ballot) in page.rows {
@@ -163,6 +169,7 @@ fn compare(
             }
         }
     }
+
     let undecided = accepted.into_iter().filter_map(|(row, held)| {
         let highest = held.iter().map(|(ballot, _)| *ballot).max()?;
         let is_chosen = rule.holds(|member| held.contains(&(highest, member)));

@@ -61,12 +61,14 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// The ids of all buckets, including those being deleted and those whose feed outlives them. Each register is read like a GET, after the call begins. If a row
-    /// or chunk named an id before the call and that id is missing here, the bucket is gone for good: a bucket's register is
-    /// chosen before anything names its id, and ids are never reused.
+    /// Returns the ids of all buckets, including those being deleted, and deleted ones whose change feed remains.
+    ///
+    /// If a row or chunk named a bucket id before this call, and the id is missing from the result, that bucket is gone for good.
+    /// This holds because the reads are linearizable, a bucket's record is written before anything names its id, and ids are
+    /// never reused.
     ///
     /// # Errors
-    /// If listing or reading fails, or a record cannot be decoded. The caller may then draw no conclusions.
+    /// If listing or reading fails, or a record cannot be decoded. The caller must then not assume that any bucket is gone.
     #[boxed]
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = self
@@ -102,6 +104,7 @@ impl Coordinator {
                     ids.extend(self.bucket_id(entry).await?);
                 }
             }
+
             let next = match page.next {
                 Some(next) => Some(next),
                 None => page
@@ -128,7 +131,7 @@ impl Coordinator {
         let row = RowKey::object(BucketId::SYSTEM, key);
         let read = self.read::<KeyState>(BucketRef::SYSTEM, &row, true).await?;
         if read.state.is_none_or(|state| state.head.is_none()) {
-            // Removed since it was listed.
+            // The record was removed after it was listed.
             return Ok(None);
         }
         let id = catalog::bucket_id(&read.body);

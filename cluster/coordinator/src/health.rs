@@ -22,11 +22,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a node that failed to answer is asked last.
+/// How long after failing to answer a node stays suspect, which means that other nodes are asked first.
 const SUSPECT: Duration = Duration::from_secs(2);
-/// How long a disk that had no room for a copy is not offered another.
+/// How long repairs treat a disk as full after it has refused a row for lack of room.
 const FULL: Duration = Duration::from_secs(30);
-/// How long a disk that could not list its rows is asked for them last.
+/// How long listings prefer other disks after a disk has failed to list its rows.
 const UNLISTED: Duration = Duration::from_secs(30);
 /// How often nodes are pinged.
 const PING_EVERY: Duration = Duration::from_millis(500);
@@ -41,7 +41,7 @@ pub(super) struct Health {
     slow: RwLock<HashSet<DiskId>>,
     /// Disks that kept a round waiting after others had answered, and when.
     late: RwLock<HashMap<DiskId, Instant>>,
-    /// Disks that had no room for a copy, and when.
+    /// Disks that refused a repair for lack of room, and when.
     full: Mutex<HashMap<DiskId, Instant>>,
     /// Disks that could not list their rows, and when.
     unlisted: Mutex<HashMap<DiskId, Instant>>,
@@ -117,12 +117,12 @@ impl Health {
             .is_some_and(|at| at.elapsed() < SUSPECT)
     }
 
-    /// Notes that a disk had no room for a copy.
+    /// Records that a disk has refused a repair for lack of room.
     pub(super) fn note_full(&self, disk: DiskId) {
         self.full.lock().insert(disk, Instant::now());
     }
 
-    /// Whether a disk had no room for a copy a moment ago.
+    /// Whether a disk has recently refused a repair for lack of room.
     pub(super) fn is_full(&self, disk: DiskId) -> bool {
         let full = self.full.lock();
         full.get(&disk).is_some_and(|at| at.elapsed() < FULL)
@@ -166,7 +166,8 @@ impl Health {
             .holds(|replica| self.is_serving(&place.view, replica))
     }
 
-    /// Whether a replica is in, was serving at the last round of pings, and has not failed since.
+    /// Whether a replica is likely to answer: the layout has not given it up, it was serving at the last round of pings, and its
+    /// node has not failed just now.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
         let serves = |known: &CachedCounts| known.serving.contains(&replica.disk);
         !view.is_given_up(replica)
@@ -182,8 +183,8 @@ impl Health {
 }
 
 impl Coordinator {
-    /// For how long, in milliseconds, each node of the layout has not answered this process. Nodes are asked every half second
-    /// ([`Coordinator::watch_nodes`]); one that never answered counts as silent since this process started.
+    /// Returns how many milliseconds ago each node of the layout last answered this process. [`Coordinator::watch_nodes`] pings
+    /// the nodes every half second. A node that has never answered counts as silent since this process started.
     #[must_use]
     pub fn silences(&self) -> Vec<(NodeId, u64)> {
         let Some(layout) = self.layout() else {
@@ -230,10 +231,10 @@ impl Coordinator {
         }
     }
 
-    /// Waits for the newest layout that the control set shows, so that a change that an operator has just made applies.
+    /// Waits until this process has the newest layout that any control node reports, so that an operator's latest change applies.
     ///
     /// # Errors
-    /// If there is a newer one, and it does not arrive.
+    /// If a newer layout exists, but does not arrive in time.
     #[boxed]
     pub async fn refresh_layout(&self) -> Result<(), ReadError> {
         let control = self.layout().map(|it| it.control_ids().0);
@@ -257,7 +258,7 @@ impl Coordinator {
         }
     }
 
-    /// The cluster as the first control node that answers sees it.
+    /// Returns the cluster's health, as seen by the first control node that answers.
     async fn ask_control_set(&self) -> Option<ClusterHealth> {
         let layout = self.layout()?;
         let (control, _) = layout.control_ids();
@@ -274,7 +275,8 @@ impl Coordinator {
         None
     }
 
-    /// `None` if the node is down. For a load balancer's purposes, it is if it takes more than a second over a clear link.
+    /// Pings a node, and returns `None` if it is down. For readiness checks, a node counts as down if it takes more than a
+    /// second. If its link is congested, its previous reply is used instead.
     async fn probe(&self, node: NodeId) -> Option<PingReply> {
         let health = &self.inner.health;
         let call = self.ping(node);
@@ -294,7 +296,7 @@ impl Coordinator {
         }
     }
 
-    /// What kind of outage it is, given that some standard partitions lack a quorum.
+    /// Classifies an outage in which some standard partitions lack a quorum.
     async fn outage(
         &self,
         view: &Arc<ClusterView>,
@@ -306,6 +308,8 @@ impl Coordinator {
         if !catalog.is_some_and(|place| place.rule.holds(&serves)) {
             return Outage::Catalog;
         }
+
+        // The outage is local if the control set still reaches silent nodes that would restore a quorum.
         let mut cut_off = self.ask_control_set().await.unwrap_or_default().nodes;
         cut_off.retain(|it| it.condition == NodeCondition::Up && silent.contains(&it.node));
         let serves_others = |replica| {
@@ -326,12 +330,14 @@ impl Coordinator {
         }
     }
 
+    /// Pings all nodes once, delivers hints to the disks that serve, updates the metrics, and returns this gateway's readiness.
     async fn ask_nodes(&self) -> Readiness {
         let Some(view) = self.view() else {
             return Readiness::unready(
                 "the cluster has not formed yet: not all expected nodes have joined",
             );
         };
+
         let pings = view
             .layout
             .nodes
@@ -345,6 +351,7 @@ impl Coordinator {
         {
             self.inner.layout_wanted.notify_one();
         }
+
         let serving: HashSet<DiskId> = replies
             .iter()
             .flat_map(|(_, reply)| reply)
@@ -356,6 +363,7 @@ impl Coordinator {
         crate::metrics::hints_waiting(rows, chunks);
         let counts = self.inner.health.count(&view, &serving);
         crate::metrics::partitions(counts);
+
         let takes_traffic = |outage| {
             self.inner
                 .health
@@ -363,7 +371,7 @@ impl Coordinator {
                 .lock()
                 .observe(outage, Instant::now())
         };
-        // A storage class that is down must not make load balancers take every gateway out.
+        // Stay ready if only partitions of other storage classes are down. Otherwise load balancers would drop every gateway.
         let lacking = counts.without_quorum;
         if lacking == counts.of_classes_without_quorum {
             let reason = match lacking {
@@ -376,12 +384,14 @@ impl Coordinator {
                 reason,
             };
         }
+
         let (silent_ids, silent): (Vec<_>, Vec<_>) = replies
             .iter()
             .filter(|(_, reply)| reply.is_none())
             .map(|(node, _)| (node.id, node.name.as_str()))
             .unzip();
         let outage = self.outage(&view, &serving, &silent_ids).await;
+
         let detail = match outage {
             Outage::Catalog => ", including the one with the buckets and access keys",
             Outage::Local => " as seen from this gateway",
@@ -415,7 +425,7 @@ pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
 }
 
-/// Tells whether a replica is on one of the chosen disks, and that disk has not given it up.
+/// Returns a predicate for whether a replica is on a disk that `is_chosen` selects, and has not been given up by the layout.
 pub fn replicas_on(
     layout: &Layout,
     is_chosen: impl Fn(&DiskId) -> bool,

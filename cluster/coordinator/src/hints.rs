@@ -33,7 +33,7 @@ pub(super) struct Hints {
 struct MissedWrites {
     rows: BTreeMap<RowKey, BucketRef>,
     chunks: BTreeMap<ChunkId, (ChunkRef, ChunkOwner, Replica)>,
-    /// Chunks whose deletion it missed.
+    /// The chunks whose deletion the disk missed.
     deletions: BTreeMap<ChunkId, (Replica, PartitionId)>,
     is_being_delivered: bool,
 }
@@ -80,7 +80,7 @@ impl Hints {
         }
     }
 
-    /// Hints not yet delivered: rows and chunks.
+    /// Returns the number of undelivered hints: first for rows, then for chunks and their deletions.
     pub(super) fn waiting(&self) -> (usize, usize) {
         let missed = self.missed.lock();
         missed.values().fold((0, 0), |(rows, chunks), missed| {
@@ -89,7 +89,8 @@ impl Hints {
         })
     }
 
-    /// The disks to deliver to now. Hints for disks that are out are forgotten: if such a disk returns, its data is copied again.
+    /// Returns the disks whose hints can be delivered now, and marks them as in progress. Drops the hints for disks that are out
+    /// of the cluster: if such a disk returns, its data is copied again anyway.
     fn begin(&self, serving: &HashSet<DiskId>, layout: &Layout) -> Vec<DiskId> {
         let mut missed = self.missed.lock();
         missed.retain(|disk, missed| {
@@ -151,13 +152,13 @@ fn is_out(layout: &Layout, disk: DiskId) -> bool {
 }
 
 impl Coordinator {
-    /// Rows and chunks that replicas are known to have missed and have not been given yet.
+    /// Returns how many rows, and how many chunks, replicas are known to have missed and have not been given yet.
     #[must_use]
     pub fn hints_waiting(&self) -> (usize, usize) {
         self.inner.hints.waiting()
     }
 
-    /// Starts the delivery to every disk that serves again.
+    /// Starts to deliver the waiting hints to every disk that is serving again.
     pub(super) fn deliver_hints(&self, serving: &HashSet<DiskId>) {
         let Some(layout) = self.layout() else { return };
         for disk in self.inner.hints.begin(serving, &layout) {
@@ -177,16 +178,19 @@ impl Coordinator {
             if chunks.is_empty() && rows.is_empty() && deletions.is_empty() {
                 return;
             }
+
             let are_deleted = deletions.is_empty() || self.delete_on(disk, &deletions).await;
             if !are_deleted {
                 self.inner.hints.deletions_missed(&deletions);
             }
+
             let are_chunks_noted = chunks.is_empty() || self.note_chunks(disk, &chunks).await;
             if !are_chunks_noted {
                 for (chunk, owner, replica) in &chunks {
                     self.inner.hints.chunk_missed(*replica, *chunk, owner);
                 }
             }
+
             let mended = stream::iter(rows)
                 .map(|(row, bucket)| async move {
                     let mended = self.repair_row(bucket, &row).await;
@@ -211,7 +215,8 @@ impl Coordinator {
         }
     }
 
-    /// Tells a node which chunks to delete. Their readers have long since finished or been cut off.
+    /// Tells a disk's node to delete the chunks whose deletion it missed, and returns whether the call succeeded. The readers of
+    /// these chunks have long since finished or been cut off.
     async fn delete_on(&self, disk: DiskId, chunks: &[(Replica, PartitionId, ChunkId)]) -> bool {
         let node = self
             .view()
@@ -229,7 +234,7 @@ impl Coordinator {
             .is_ok()
     }
 
-    /// Tells a node which chunks it should have: it fetches them from its peers.
+    /// Tells a disk's node which chunks it missed, so that it fetches them from its peers. Returns whether the call succeeded.
     async fn note_chunks(&self, disk: DiskId, chunks: &[(ChunkRef, ChunkOwner, Replica)]) -> bool {
         let Some(view) = self.view() else {
             return false;

@@ -1,4 +1,5 @@
-//! Finds chunks without a seek for each: in the indexes of their disks. Scrubs read the bytes.
+//! Checks that chunks exist by looking them up in their disks' indexes, which avoids a seek per chunk. Verifying the bytes is
+//! left to scrubs.
 
 use crate::Coordinator;
 use crate::coded::read::piece_id;
@@ -14,8 +15,8 @@ use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
-    /// The chunks of which indexes list a copy, or enough fragments. It asks no more disks than that takes, so the others may be
-    /// there too.
+    /// Returns the chunks for which the disks' indexes list a whole copy, or enough fragments. Asks only the minimum number of
+    /// disks, so a chunk that is missing from the result may still exist.
     #[boxed]
     pub async fn indexed_chunks(&self, chunks: &[ChunkRef]) -> BTreeSet<ChunkId> {
         let (mut found, mut by_disk) = (BTreeSet::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
@@ -25,11 +26,13 @@ impl Coordinator {
                 found.insert(chunk.id);
             }
         }
+
         let mut calls = Vec::new();
         for (&(node, disk), pieces) in &by_disk {
             let records = pieces.keys().copied().map(RecordName::Chunk).collect();
             calls.push(self.ask_node(node, LocateRequest { disk, records }));
         }
+
         let replies = join_all(calls).await;
         for (pieces, reply) in by_disk.values().zip(replies) {
             let positions = reply.map(|it| it.positions).unwrap_or_default();
@@ -48,7 +51,7 @@ impl Coordinator {
         let (slots, code) = (place.slots(), code_of(&view.layout, id));
         let (mut holders, needed) = (place.recipients(), code.map_or(1, |it| it.k()));
         holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
-        // During a move, two members may hold the same fragment.
+        // Skip a moving partition: two of its members may hold the same fragment, which would then count twice.
         let can_ask = view.layout.level >= level::RECORD_LOCATIONS && !place.rule.is_joint();
         let holders = holders.get(..needed).filter(|_| can_ask)?;
         let pieces = holders.iter().map(|(to, node)| {

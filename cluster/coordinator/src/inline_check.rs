@@ -1,4 +1,4 @@
-//! Tells an inline body that has rotted on every replica from one that is only out of reach.
+//! Checks whether an inline body is damaged on every replica, or only unreachable for now.
 
 use crate::{BucketRef, Coordinator, ReadError, RegisterState as _};
 use bytes::Bytes;
@@ -12,10 +12,11 @@ use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 
 impl Coordinator {
-    /// Asks every replica for the inline body of a version of the key in `row`. A version that is gone passes.
+    /// Checks that some replica has an intact copy of the inline body of version `id` of the key in `row`. Also succeeds if that
+    /// version no longer exists.
     ///
     /// # Errors
-    /// `Corrupt` if all replicas have answered or were given up, and none has it intact.
+    /// `Corrupt` if every replica has answered or is gone for good, and none has the body intact.
     #[boxed]
     pub async fn check_inline(
         &self,
@@ -34,9 +35,12 @@ impl Coordinator {
         if len == 0 || state.head.is_none_or(|head| head.version != id) {
             return Ok(());
         }
+
         let unsure = || ReadError::NotEnoughReplicas("not every replica has answered".to_owned());
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
         let (place, row) = (&place.ok_or_else(unsure)?, &row);
+
+        // Each replica yields whether it has the body intact, or `None` if that is unknown.
         let asked = place.recipients().into_iter().map(|(to, node)| async move {
             let request = place.read_request(to, bucket, row, true);
             match self.call(node, Lane::Metadata, request, Bytes::new()).await {
@@ -48,6 +52,7 @@ impl Coordinator {
             }
         });
         let has_it = join_all(Vec::from_iter(asked)).await;
+
         if has_it.contains(&Some(true)) {
             Ok(())
         } else if has_it.contains(&None) {

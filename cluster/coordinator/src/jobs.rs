@@ -15,19 +15,20 @@ use tokio::time::timeout;
 pub const JOB_REPORT_EVERY: Duration = Duration::from_secs(5);
 
 impl Coordinator {
-    /// Runs the background jobs of this process.
+    /// Returns the runner of this process's background jobs.
     #[must_use]
     pub fn jobs(&self) -> &JobRunner {
         &self.inner.jobs
     }
 
-    /// What this process knows of the cluster's clients.
+    /// Returns the tracker of client activity, which background work yields to.
     #[must_use]
     pub fn clients(&self) -> &Clients {
         &self.inner.clients
     }
 
-    /// The floor of work that has a limit. An operator who raises that above the usual one raises the floor in proportion.
+    /// Returns the rate to which a rate-limited job slows down while clients are active. That is normally the background floor.
+    /// If an operator has raised the job's limit above the usual one, the result rises in proportion.
     #[must_use]
     pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
         let (floor, usual) = (
@@ -39,25 +40,27 @@ impl Coordinator {
         u64::try_from(scaled).unwrap_or(u64::MAX)
     }
 
-    /// The bytes per second to which a kind of background work slows down while clients are active.
+    /// Returns the rate, in bytes per second, to which each kind of background work slows down while clients are active.
     #[must_use]
     pub fn background_floor_bytes_per_s(&self) -> u64 {
         self.inner.options.background_floor_bytes_per_s
     }
 
-    /// Paces this process's jobs that store bodies again: rewrites, transitions, and moves to and from tiers.
+    /// Returns the rate limiter for this process's jobs that store bodies again: rewrites, transitions, and moves to and from
+    /// tiers.
     #[must_use]
     pub fn rewrite_limiter(&self) -> &RateLimiter {
         &self.inner.rewrite_limiter
     }
 
-    /// Whether this process is a gateway without a node, which nobody can call.
+    /// Whether this process is a gateway without a storage node. Other processes cannot call such a gateway.
     #[must_use]
     pub fn is_only_a_gateway(&self) -> bool {
         self.inner.gateway.get().is_some()
     }
 
-    /// Keeps reporting this process's jobs and health to the control set. Only a gateway without a node needs to.
+    /// Keeps reporting this process's jobs and health to the control nodes. Only a gateway without a storage node needs this,
+    /// because it cannot be asked.
     #[boxed]
     pub async fn report_jobs(self, id: NodeId, name: String) {
         self.inner.gateway.get_or_init(|| (id, name));
@@ -82,7 +85,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends a gateway's report now, and returns whether a node has answered. One that hangs must not delay the next report.
+    /// Sends this gateway's report to the control nodes now, and returns whether any answered. The calls time out early, so that
+    /// a hung node cannot delay the next report.
     #[boxed]
     pub async fn send_report(&self) -> bool {
         let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) else {
@@ -91,7 +95,7 @@ impl Coordinator {
         let (jobs, report) = (own.report, self.process_report());
         let both = &ReportProcessRequest { jobs, report };
         let send = |node| async move {
-            // Nodes of older releases refuse one of the two, or both.
+            // An older release may refuse the combined report. Then send only the jobs, which it may refuse too.
             match self.ask_node(node, both.clone()).await {
                 Err(CallError::Refused(_)) => self.ask_node(node, both.jobs.clone()).await,
                 reply => reply,

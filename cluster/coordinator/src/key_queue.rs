@@ -13,7 +13,7 @@ pub(super) struct KeyQueue {
     turns: Arc<Mutex<HashMap<RowKey, Arc<AsyncMutex<()>>>>>,
 }
 
-/// One write's turn. Dropping it starts the next.
+/// The exclusive right to write a key from this process. Dropping it lets the next write start.
 pub(super) struct KeyPermit {
     key: RowKey,
     guard: Option<OwnedMutexGuard<()>>,
@@ -24,7 +24,7 @@ impl KeyQueue {
     /// Waits for the key's turn, first come, first served.
     pub(super) async fn turn(&self, key: &RowKey) -> KeyPermit {
         let lock = self.turns.lock().entry(key.clone()).or_default().clone();
-        // Built first, so that a caller that is cancelled while waiting still cleans up.
+        // Build the permit before waiting, so that its `Drop` cleans up even if the caller is cancelled.
         let mut turn = KeyPermit {
             key: key.clone(),
             guard: None,
@@ -39,7 +39,7 @@ impl Drop for KeyPermit {
     fn drop(&mut self) {
         self.guard = None;
         let mut turns = self.turns.lock();
-        // One reference is the table's own: nobody else holds or awaits it.
+        // Remove the lock if only the table refers to it, which means that no write holds or awaits it.
         if turns
             .get(&self.key)
             .is_some_and(|lock| Arc::strong_count(lock) == 1)

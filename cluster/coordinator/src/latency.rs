@@ -20,22 +20,24 @@ enum Kind {
 }
 
 const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
-/// How many of each second's calls a node times at its own end.
+/// How many incoming calls per second a node times on its own side.
 const SAMPLES_MAX: u64 = 100;
 
-/// A disk's id, the kind of call, and whether the disk's node measures.
+/// Identifies one series of measurements: a disk's id, the kind of call, and whether the disk's node timed it instead of the
+/// caller.
 type Series = (u128, Kind, bool);
 
 #[derive(Default)]
 pub(crate) struct Latencies {
-    /// This second's calls, slow calls, microseconds and errors.
+    /// Four counters per series for the current second: calls, slow calls, total microseconds, and errors.
     counts: RwLock<BTreeMap<Series, [AtomicU64; 4]>>,
     samples: AtomicU64,
-    /// Two sums that start over in turn. The first covers the last 30 to 60 seconds.
+    /// Totals over two overlapping periods. The first covers the last 30 to 60 seconds. Every 30 seconds, the second replaces the
+    /// first and starts again from zero.
     recent: Mutex<[BTreeMap<Series, DiskLatency>; 2]>,
 }
 
-/// Records a call when it is dropped, so that one which is cancelled for being slow counts too.
+/// Times one call, and records it when dropped. So a call that is cancelled for being slow counts too.
 pub struct CallTimer {
     coordinator: Coordinator,
     timeline: Option<Timeline>,
@@ -63,6 +65,7 @@ impl Drop for CallTimer {
                 timings.failed_disks.insert(disk);
             }
         }
+
         let add = |[calls, slow, time, errors]: &[AtomicU64; 4]| {
             if self.has_failed {
                 return errors.fetch_add(1, Relaxed);
@@ -79,7 +82,8 @@ impl Drop for CallTimer {
 }
 
 impl Coordinator {
-    /// Times a call that this process's node serves, if it belongs to the sample.
+    /// Starts to time a call that this process's node is serving. Returns `None` if this second has enough samples already, or if
+    /// calls of this kind are not timed.
     pub fn time_served(&self, request: &Request) -> Option<CallTimer> {
         let samples = &self.inner.latencies.samples;
         let timer = (samples.load(Relaxed) < SAMPLES_MAX).then(|| self.time(request, None))??;
@@ -111,11 +115,13 @@ impl Coordinator {
         })
     }
 
-    /// Call it every second.
+    /// Moves the last second's counters into the metrics and the recent totals. Call this once per second, with `round` counting
+    /// up.
     pub(crate) fn publish_latencies(&self, round: u32) {
         let (latencies, layout) = (&self.inner.latencies, self.layout());
         latencies.samples.store(0, Relaxed);
         let counts = take(&mut *latencies.counts.write());
+
         let mut recent = latencies.recent.lock();
         if round.is_multiple_of(30) {
             recent[0] = take(&mut recent[1]);
@@ -126,7 +132,7 @@ impl Coordinator {
             if !is_at_node && let Some(node) = layout.as_ref().and_then(|it| it.node_of(disk)) {
                 metrics::disk_calls(&node.name, disk, name, [calls, total_us, errors]);
             }
-            // The other calls differ too much to be compared.
+            // Calls of `Kind::Other` vary too much to compare disks by them.
             for sums in recent.iter_mut().filter(|_| kind != Kind::Other) {
                 let sum = sums.entry(series).or_default();
                 (sum.disk, sum.kind, sum.is_at_node) = (disk, name.to_owned(), is_at_node);
@@ -137,7 +143,8 @@ impl Coordinator {
         }
     }
 
-    /// What this process has measured in the last 30 to 60 seconds. Of many disks elsewhere, only the slowest and a sample.
+    /// Returns the latencies that this process has measured in the last 30 to 60 seconds. If it has called many disks, returns
+    /// only the slowest and a sample of the rest. Its node's own measurements are always included.
     pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
         let mut all = current_sums(&self.inner.latencies.recent.lock());
         all.sort_by_key(|it| it.total_us / it.calls.max(1));
@@ -148,7 +155,11 @@ impl Coordinator {
     }
 }
 
-/// Processes start their sums over at different times. A caller forgets a slow spell before the node does, or the link would be blamed.
+/// Picks the total to report for each series. That is the longer period's, unless the shorter period shows that the caller's
+/// calls are no longer slow.
+///
+/// Processes reset their totals at different times. If a caller still reported slow calls after the node had forgotten them, the
+/// health report would blame the network.
 fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
     let sums = longer
         .iter()

@@ -1,4 +1,5 @@
-//! Asks the members of a partition to link a chunk. A link counts as a stored chunk does: on a majority, or by the rule of its pool.
+//! Asks the members of a partition to *link* a chunk: to give its stored bytes a second id. A link must reach as many members as
+//! a newly stored chunk: a majority, or what its pool requires.
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
@@ -16,15 +17,16 @@ use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use tokio::time::timeout_at;
 
-/// How many chunks a process links at once. Overloaded nodes would refuse more, and then get the bytes on top.
+/// How many chunks a process links at once. With more, overloaded nodes would refuse links, and the fallback of sending the bytes
+/// would add to their load.
 pub(super) const LINKS_IN_FLIGHT_MAX: usize = 256;
-/// How many layouts a link is tried in.
+/// How many times a link is tried if members keep reporting another layout.
 const ATTEMPTS_MAX: usize = 3;
 
 /// Why an attempt has not linked a chunk.
 struct LinkFailure {
     reason: MoveReason,
-    /// Whether a member knows another epoch.
+    /// Whether a member refused because it has another version of the layout.
     is_stale: bool,
 }
 
@@ -52,7 +54,7 @@ impl Coordinator {
         Err(MoveReason::Unavailable)
     }
 
-    /// One attempt, in one epoch. It does not wait for members that are known to be down.
+    /// Makes one attempt to link a chunk, under one layout. Does not wait for members that are known to be down.
     async fn link_on_members(
         &self,
         place: &Place,
@@ -63,7 +65,7 @@ impl Coordinator {
         let (slots, recipients) = (place.slots(), place.recipients());
         let are_enough = |members: &[Replica]| is_stored(place, slots.as_ref(), members);
         let mut unlinked: Vec<Replica> = recipients.iter().map(|(it, _)| *it).collect();
-        // Those that have linked, or still may.
+        // The members that have linked the chunk, or may still do so.
         let mut hopeful = unlinked.clone();
         hopeful.retain(|it| self.inner.health.is_serving(&place.view, *it));
         let mut failure = LinkFailure {
@@ -73,6 +75,7 @@ impl Coordinator {
         if !are_enough(&hopeful) {
             return Err(failure);
         }
+
         let mut answers = self.fan_out(Lane::Metadata, &recipients, |to| {
             let request = LinkChunkRequest {
                 to,
@@ -84,6 +87,7 @@ impl Coordinator {
             };
             (request, Bytes::new())
         });
+
         let (mut linked, until) = (Vec::new(), round_deadline());
         while are_enough(&hopeful)
             && let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await
@@ -132,7 +136,7 @@ impl Coordinator {
     }
 }
 
-/// What a member keeps of a chunk: all of it, or in a pool the fragment of its slot.
+/// Returns the id of the piece that a member stores: the whole chunk, or in an erasure-coded pool, the fragment of its slot.
 fn own_piece(slots: Option<&Slots>, chunk: ChunkId, member: Replica) -> ChunkId {
     let index = slots.and_then(|slots| slots.index_of(member.disk));
     match PieceId::parse(chunk.0).zip(index) {

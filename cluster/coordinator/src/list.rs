@@ -1,9 +1,12 @@
 //! LIST (docs/internals/design/listings.md): one request covers many shards, and every row is as consistent as a GET.
 //!
-//! A page needs a majority of each shard's replicas: one sends its rows and the others [compare](compared) them, or [all](ask)
-//! send theirs. The page is valid only up to the lowest position that they examined. A row is what a majority agrees on; if they
-//! disagree, a read of that one row decides, and settles it. A common prefix is shown if it has a witness: a live key under it,
-//! checked the same way. If the witness is dead, the search continues after it.
+//! A page needs a majority of each shard's replicas. Either one replica sends its rows and the others [compare](compared) them
+//! with theirs, or [all](ask) send their rows. The page is valid only up to the lowest position that the replicas have examined.
+//! A row is shown with the value that a majority agrees on. If there is no such value, the row is read separately, which settles
+//! it.
+//!
+//! A common prefix is shown if it has a *witness*: a live key under the prefix, which is checked like any row. If the witness
+//! turns out to be deleted, the search continues after it.
 //!
 //! A listing of uploads is sparse: replicas omit the rows that mention no upload, open or ended. Such a row counts as absent, so
 //! it disagrees with any row that another replica sends.
@@ -47,8 +50,8 @@ impl Coordinator {
     /// Lists a bucket: at most `query.limit` entries after `query.after`.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority, or if only deleted keys were found in time: the next page
-    /// starts after the last entry, so there must be one.
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority, or if the listing times out after finding only deleted keys.
+    /// An empty page would not do then, because the caller needs a last entry to continue from.
     pub async fn list(&self, bucket: BucketRef, query: &ListQuery) -> Result<ListPage, ReadError> {
         let page = self.list_in_pieces(bucket, query).await?;
         found_or_done(page)
@@ -68,7 +71,7 @@ impl Coordinator {
         self.list_until(bucket, query, deadline).await
     }
 
-    /// At the deadline, returns what it has found so far as a truncated page.
+    /// Lists one page. At the deadline, returns the entries found so far as a truncated page.
     #[boxed]
     async fn list_until(
         &self,
@@ -84,7 +87,8 @@ impl Coordinator {
             let (merged, pages, view) = self.merged_page(bucket, query, &after, size).await?;
             let up_to = merged.up_to.clone();
             entries.reserve(merged.names.len().min(wanted - entries.len()));
-            // Usually this covers all names.
+
+            // First take the leading names that a majority has agreed on already. Usually that is all of them.
             let first = merged.names.iter().take_while(|(_, it)| it.is_known());
             let known_count = first.count();
             let mut names = merged.names.into_iter();
@@ -93,6 +97,8 @@ impl Coordinator {
                     append(&mut entries, known(query, name, candidate));
                 }
             }
+
+            // The remaining names may need reads, which run concurrently.
             let judged = stream::iter(names)
                 .map(|((name, _), candidate)| {
                     self.judge((bucket, deadline), query, &pages, &view, name, candidate)
@@ -104,6 +110,7 @@ impl Coordinator {
             {
                 append(&mut entries, listed?);
             }
+
             if entries.len() == wanted {
                 entries.truncate(query.limit);
                 return Ok(ListPage {
@@ -119,6 +126,7 @@ impl Coordinator {
                     next: None,
                 });
             };
+
             size = size.after(entries.len());
             after = resume(&bound, entries.last(), query);
             if Instant::now() >= deadline {
@@ -131,7 +139,7 @@ impl Coordinator {
         }
     }
 
-    /// Resolves one name of a merged page, as consistently as a GET. `None` if there is nothing to show.
+    /// Resolves one name of a merged page into an entry, as consistently as a GET. Returns `None` if there is nothing to show.
     fn judge<'a>(
         &'a self,
         (bucket, deadline): (BucketRef, Instant),
@@ -172,7 +180,7 @@ impl Coordinator {
             return Ok(None);
         };
         if key.split().1.is_some() {
-            // The row of an older version. Its key is listed separately.
+            // Skip the row of an older version. Its key is listed separately.
             return Ok(None);
         }
         let found = match agreed(pages, shard, place, rows) {
@@ -182,6 +190,7 @@ impl Coordinator {
         Ok(listed(query, name, found))
     }
 
+    /// Returns whether a common prefix has a live key under it. `witnesses` are the keys that replicas have offered as proof.
     async fn judge_prefix(
         &self,
         (bucket, deadline): (BucketRef, Instant),
@@ -210,6 +219,8 @@ impl Coordinator {
                 return Ok(true);
             }
         }
+
+        // No majority agrees on any witness, so read each one.
         let mut first_dead = None;
         for (witness, _) in distinct {
             let found = self.read_found(bucket, query.what, witness.clone()).await?;
@@ -224,7 +235,8 @@ impl Coordinator {
         let Some(first_dead) = first_dead else {
             return Ok(false);
         };
-        // All witnesses are dead, so any live key under the prefix comes after the first of them.
+
+        // All the offered keys are deleted, so any live key under the prefix comes after the first of them.
         let behind = ListQuery {
             prefix: prefix.to_owned(),
             after: After::Key(first_dead),
@@ -232,7 +244,7 @@ impl Coordinator {
             limit: 1,
             what: query.what,
         };
-        // If the search times out, the prefix is not known to be dead.
+        // A search that times out is an error, because the prefix may still have a live key.
         let page = found_or_done(self.list_until(bucket, &behind, deadline).await?)?;
         Ok(!page.entries.is_empty())
     }
@@ -261,7 +273,7 @@ impl Coordinator {
 /// Adds a resolved entry to the page, if there is one.
 fn append(entries: &mut Vec<Listed>, listed: Option<Listed>) {
     let Some(listed) = listed else { return };
-    // A prefix may be shown by its witness and by rows under it that needed a read to resolve.
+    // The same prefix can come up twice: from a node that grouped keys under it, and from a row under it that needed a read.
     let is_repeated = matches!(listed, Listed::Prefix(_)) && entries.last() == Some(&listed);
     if !is_repeated {
         entries.push(listed);
@@ -278,7 +290,8 @@ fn known(query: &ListQuery, name: String, candidate: Candidate) -> Option<Listed
     }
 }
 
-/// A row as the page shows it: by its name, or by the common prefix that it is folded into.
+/// Returns the entry for a row: the key itself, or the common prefix that it is grouped under. Returns `None` if the row has
+/// nothing to list.
 fn listed(query: &ListQuery, name: String, found: Option<LiveRow>) -> Option<Listed> {
     let folded = common_prefix(&name, &query.prefix, query.delimiter.as_deref());
     let folded = folded.map(str::to_owned);
@@ -286,7 +299,8 @@ fn listed(query: &ListQuery, name: String, found: Option<LiveRow>) -> Option<Lis
     Some(folded.map_or(listed, Listed::Prefix))
 }
 
-/// The value of a row that a majority agrees on, or `None` if there is no agreement.
+/// Returns the value of a row that a majority agrees on. The outer `None` means no agreement, and the inner one means that the
+/// row has nothing to list.
 #[allow(
     clippy::option_option,
     reason = "the inner one is a row that is not there"

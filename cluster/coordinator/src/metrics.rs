@@ -48,6 +48,7 @@ pub fn describe() {
     for (name, text) in DISK_CALLS {
         describe_counter!(name, format!("{text} Labels: `peer`, `disk`, `kind`."));
     }
+
     describe_counter!(
         FALLBACK_COPIES,
         "Whole copies of erasure-coded chunks, sent because too few fragments could be stored in time."
@@ -70,11 +71,13 @@ pub fn describe() {
         COPY_HASHED_BYTES,
         "Bytes that copies by links have read only for their ETag and checksum."
     );
+
     copy_linked(0);
     copy_moved(MoveReason::Small, 0);
     copy_hashed(0);
     counter!(FALLBACK_COPIES).increment(0);
     counter!(DEGRADED_READS).increment(0);
+
     describe_gauge!(
         BACKGROUND_YIELDING,
         "1 while clients are active, so that background work slows down to `--background-floor-mib`."
@@ -104,12 +107,12 @@ pub(crate) fn copy_linked(bytes: u64) {
     counter!(COPY_LINKED_BYTES).increment(bytes);
 }
 
-/// A copy has stored bytes that it could not link.
+/// Counts bytes that a copy has read and stored again, because it could not link them.
 pub fn copy_moved(reason: MoveReason, bytes: u64) {
     counter!(COPY_MOVED_BYTES, "reason" => reason.name()).increment(bytes);
 }
 
-/// A copy by links has read its source for the digests.
+/// Counts bytes that a linked copy has read only to compute its ETag and checksum.
 pub fn copy_hashed(bytes: u64) {
     counter!(COPY_HASHED_BYTES).increment(bytes);
 }
@@ -134,7 +137,7 @@ pub(crate) struct PartitionCounts {
     pub(crate) whole: u32,
     pub(crate) degraded: u32,
     pub(crate) without_quorum: u32,
-    /// How many of `without_quorum` belong to storage classes.
+    /// How many of the partitions in `without_quorum` serve only storage classes other than `STANDARD`.
     pub(crate) of_classes_without_quorum: u32,
     pub(crate) moving: u32,
 }

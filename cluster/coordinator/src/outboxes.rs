@@ -1,4 +1,5 @@
-//! Finds the outboxes that hold events, and empties them (docs/internals/design/feed.md).
+//! Finds the outboxes that hold events, and empties them (docs/internals/design/feed.md). A key's *outbox* is the part of its
+//! value where change events wait until they are published to the bucket's feed.
 
 use crate::congestion::round_deadline;
 use crate::list::places_of;
@@ -21,16 +22,16 @@ const STRAGGLER: Duration = Duration::from_millis(500);
 /// How far an event's time may be ahead of the time at which its change was acknowledged.
 const SKEW_MS: u64 = 1_000;
 
-/// What the disks have said about all feeds.
+/// The disks' reports on the change events that are not published yet, for all buckets.
 pub struct FeedSurvey {
-    /// The answers.
+    /// The report of each disk that answered.
     pub disks: BTreeMap<DiskId, DiskFeeds>,
     view: Arc<ClusterView>,
     began_ms: u64,
 }
 
 impl FeedSurvey {
-    /// The median of the nodes' clocks, in milliseconds since 1970; the asker's own if none has answered.
+    /// Returns the median of the nodes' clocks, in milliseconds since 1970, or this process's time if no node has answered.
     #[must_use]
     pub fn clock_ms(&self) -> u64 {
         let mut clocks: Vec<u64> = self.disks.values().map(|it| it.clock_ms).collect();
@@ -41,8 +42,8 @@ impl FeedSurvey {
             .unwrap_or(self.began_ms)
     }
 
-    /// Every change to the bucket that was acknowledged before this time had been published when the survey ended. `None` if a
-    /// shard had no majority.
+    /// Returns a time up to which the bucket's feed is complete: every change acknowledged before it had been published when the
+    /// survey ended. Returns `None` if a shard had no majority.
     #[must_use]
     pub fn published_before_ms(&self, bucket: BucketRef) -> Option<u64> {
         let places = places_of(bucket, &self.view);
@@ -52,13 +53,14 @@ impl FeedSurvey {
         Some(times.min()??.min(self.began_ms).saturating_sub(SKEW_MS))
     }
 
-    /// The buckets in which a majority may hold an event from before this time, and the disks that do.
+    /// Returns the buckets that may have an unpublished event from before `before_ms`, each with the disks that report one.
     #[must_use]
     pub fn overdue(&self, before_ms: u64) -> BTreeMap<BucketId, Vec<DiskId>> {
         let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (disk, said) in &self.disks {
             for pending in said.pending.iter().filter(|it| it.oldest_ms < before_ms) {
-                // What only a minority holds is out of date or not chosen. Repair sees to that.
+                // Ignore an event that only a minority holds. It was published already, or its write has not succeeded, and
+                // repair resolves both cases.
                 let is_minority = pending.partition.is_some_and(|partition| {
                     let place = self.view.place(partition);
                     place.and_then(|it| self.clear_before_ms(pending.bucket, &it))
@@ -73,8 +75,8 @@ impl FeedSurvey {
         found
     }
 
-    /// The latest time before which some majority of the partition has no event. A chosen event is in every majority until it
-    /// is published.
+    /// Returns the latest time before which some majority of the partition has no unpublished event. Any majority will do,
+    /// because each includes a replica that holds a successful write's event until it is published.
     fn clear_before_ms(&self, bucket: BucketId, place: &Place) -> Option<u64> {
         let of_disk = |disk| {
             let said = self
@@ -88,6 +90,7 @@ impl FeedSurvey {
             let here = pending.filter(|it| it.partition.is_none_or(|it| it == place.partition));
             Some(here.map(|it| it.oldest_ms).fold(said.clock_ms, u64::min))
         };
+
         let times = place
             .rule
             .members()
@@ -100,7 +103,8 @@ impl FeedSurvey {
 }
 
 impl Coordinator {
-    /// Asks every node about all feeds. `marks` are those of earlier answers. `None` until the cluster has formed.
+    /// Asks every node about the unpublished events of all buckets. `marks` has the change mark from each disk's previous answer.
+    /// Returns `None` until the cluster has formed.
     #[boxed]
     pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
         let (view, began_ms) = (self.view()?, self.environment().now_ms());
@@ -111,6 +115,7 @@ impl Coordinator {
                 own.extend(marks.get(&disk.id).map(|mark| (disk.id, *mark)));
             }
         }
+
         let mut asked = FuturesUnordered::new();
         for (node, marks) in layout.nodes.iter().zip(of_nodes) {
             let layout_version = layout.version;
@@ -122,6 +127,7 @@ impl Coordinator {
                 },
             ));
         }
+
         let (mut disks, mut answered) = (BTreeMap::new(), 0);
         let mut deadline = round_deadline();
         while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {

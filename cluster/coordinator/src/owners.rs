@@ -1,4 +1,4 @@
-//! For repair: whether the owner of a chunk still names it.
+//! Tells repair and garbage collection whether a chunk is still in use by its owner: the write or upload that stored it.
 //!
 //! A job on a node knows a chunk's owner (bucket, key, operation or upload) and the key's partition, but not the bucket's record,
 //! so it reads in whatever generation the replicas report. It serves no client, so the bucket's rules do not apply.
@@ -14,7 +14,7 @@ use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
-/// How many newer generations a job may run into while it reads one row.
+/// How many times a job tries to find a bucket's current generation while that keeps rising.
 const GENERATIONS_MAX: usize = 4;
 
 /// Which chunks an owner still refers to.
@@ -22,14 +22,15 @@ const GENERATIONS_MAX: usize = 4;
 pub enum Owned {
     /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
-    /// The upload is open, or a rewrite protects the owner: any of its chunks may still be used.
+    /// The owner is an open upload, or a rewrite still needs its body, so any of its chunks may be in use.
     OpenUpload,
-    /// The key's value does not name the owner: not written yet, replaced, removed, or never written.
+    /// Nothing refers to the owner: its object was replaced or removed, or has not been written (yet).
     Nothing,
 }
 
 impl Coordinator {
-    /// The bucket of a row, in the newest generation that its replicas show; `held` is the one to try first.
+    /// Returns a reference to a row's bucket, with the newest generation that the row's replicas report. `held` is the generation
+    /// to try first.
     ///
     /// # Errors
     /// If no replica answers, or the generation keeps changing.
@@ -51,7 +52,8 @@ impl Coordinator {
         Err(ReadError::BucketChanged)
     }
 
-    /// What the owner of a chunk names, by a linearizable read of its key.
+    /// Returns which of an owner's chunks are still in use, by a linearizable read of its key. `held` is the bucket generation to
+    /// try first.
     ///
     /// # Errors
     /// If the read fails.
@@ -67,7 +69,7 @@ impl Coordinator {
         Ok(named.await?.remove(&owner.owner).unwrap_or(Owned::Nothing))
     }
 
-    /// A chunk as its object's manifest describes it; `None` if no version names it.
+    /// Looks up a chunk's length and digest in its object's manifest. Returns `None` if no version refers to the chunk.
     ///
     /// # Errors
     /// If reading the key, its versions or the body's chunk list fails.
@@ -92,14 +94,15 @@ impl Coordinator {
                 head = head_in(self.read::<KeyState>(bucket, &row, false).await?.state);
             }
         }
+
         let Some(head) = head else {
             return Ok(None);
         };
         Ok(self.all_chunks(&head.body).await?.find(|it| it.id == chunk))
     }
 
-    /// For each of the owners: which of its chunks a key's value, or an older version of the key, refers to. One search of the
-    /// versions serves them all.
+    /// Returns, for each of `owners`, which of its chunks are in use by the key's value `state` or by an older version. Searches
+    /// the key's versions only once for all owners.
     ///
     /// # Errors
     /// If fetching a body's chunk list or listing the key's versions fails.
@@ -115,6 +118,8 @@ impl Coordinator {
         let state = state.unwrap_or(&empty);
         let has_older = state.versions().newest.is_some() && state.has_noted_versions()
             || !state.hidden().is_empty();
+
+        // Look in the key's value first, and then in the version where an earlier search saw the owner.
         let (mut named, mut sought) = (HashMap::new(), HashSet::new());
         for owner in owners {
             let mut owned = self.named_by_value(state, owner).await?;
@@ -129,15 +134,20 @@ impl Coordinator {
             }
             named.insert(*owner, owned);
         }
+
+        // Search the key's versions for the remaining owners.
         for (owner, id) in self.versions_of(bucket, key, &sought).await? {
-            // Read the key first: the version may be the newest by now, and it is written to its row before it leaves the key.
+            // Read the key before the row. The version may be in the key by now, and it is copied to its row before it leaves the
+            // key, so this order cannot miss it.
             let mut owned = self.named_by_row(bucket, key.clone(), &owner).await?;
             if owned == Owned::Nothing {
                 owned = self.named_by_row(bucket, key.row_of(id), &owner).await?;
             }
             named.insert(owner, owned);
         }
-        // A swap during the search takes an owner out of its version, but the key retains it.
+
+        // A rewrite may have swapped a version's body during the search. The key then still protects the old body, so read it
+        // again.
         sought.retain(|owner| named.get(owner) == Some(&Owned::Nothing));
         if !sought.is_empty() {
             let row = RowKey::object(bucket.id, key.clone());
@@ -180,6 +190,7 @@ impl Coordinator {
             let chunks = self.all_chunks(&head.body).await?;
             return Ok(Owned::Chunks(chunks.map(|chunk| chunk.id).collect()));
         }
+
         Ok(match owner {
             _ if state.rewrites().protects(*owner) => Owned::OpenUpload,
             BodyOwner::Upload(id) if state.has_open(*id) => Owned::OpenUpload,

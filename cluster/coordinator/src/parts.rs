@@ -23,7 +23,7 @@ const READS_AT_ONCE: usize = 16;
 struct Page {
     from: Replica,
     rows: BTreeMap<u16, (Ballot, bytes::Bytes)>,
-    /// Everything up to this number was examined.
+    /// The replica has examined all parts up to this part number.
     up_to: u16,
 }
 
@@ -52,6 +52,7 @@ impl Coordinator {
                 .collect::<std::collections::BTreeSet<_>>()
                 .into_iter()
                 .collect();
+
             let judged = stream::iter(numbers)
                 .map(|number| self.judge_part(bucket, upload, &place.rule, &pages, number))
                 .buffered(READS_AT_ONCE);
@@ -63,6 +64,7 @@ impl Coordinator {
                 }
                 parts.push(part);
             }
+
             if up_to == u16::MAX {
                 return Ok((parts, false));
             }
@@ -86,6 +88,7 @@ impl Coordinator {
                 .map_or(Ballot::ZERO, |(ballot, _)| *ballot);
             reader.on_answer(page.from, ballot);
         }
+
         let state = match reader.reading() {
             Reading::Agreed(agreed) => pages
                 .iter()
@@ -99,6 +102,7 @@ impl Coordinator {
                 self.read::<PartState>(bucket, &row, false).await?.state
             }
         };
+
         Ok(state.and_then(|state| {
             let replaced = state.replaced();
             state.part.map(|part| ListedPart {
@@ -136,6 +140,7 @@ impl Coordinator {
                 };
                 (request, bytes::Bytes::new())
             });
+
             let mut pages: Vec<Page> = Vec::new();
             let mut heard: HashSet<Replica> = HashSet::new();
             let mut errors = Vec::new();
@@ -167,6 +172,7 @@ impl Coordinator {
                     return Ok((pages, place));
                 }
             }
+
             if is_stale {
                 self.await_newer_layout(&place.view).await;
                 budget.note_answers();

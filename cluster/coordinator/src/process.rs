@@ -1,4 +1,4 @@
-//! The health of the coordinator's process, and that of all others.
+//! Reports the health of this process, and collects the reports of all other processes.
 
 use crate::Coordinator;
 use parking_lot::RwLock;
@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 pub(super) type Reporters = RwLock<Vec<Box<dyn Fn(&mut ProcessReport) + Send + Sync>>>;
 
 impl Coordinator {
-    /// Lets a part of the process fill in its share of every report. `fill` must neither block nor own the coordinator.
+    /// Registers `fill`, with which a component adds its own fields to every health report. `fill` must not block, and must not
+    /// own a clone of the coordinator.
     pub fn add_reporter(&self, fill: impl Fn(&mut ProcessReport) + Send + Sync + 'static) {
         self.inner.reporters.write().push(Box::new(fill));
     }
@@ -32,7 +33,7 @@ impl Coordinator {
         report
     }
 
-    /// The newest report of each process, by name, and the faults of the nodes' disks.
+    /// Returns the newest report of each process, sorted by name, and the faults of the nodes' disks.
     #[boxed]
     pub async fn process_reports(
         &self,
@@ -45,6 +46,7 @@ impl Coordinator {
         };
         let (layout, mut faults) = (self.layout(), BTreeMap::new());
         let replies = self.ask_all_nodes(&ListProcessesRequest {}).await;
+
         let own = self.inner.gateway.get().cloned();
         let mut all = Vec::from_iter(own.map(|it| state(it, self.process_report())));
         for (node, reply) in replies {
@@ -55,6 +57,8 @@ impl Coordinator {
             all.extend(entry.map(|(_, it)| state((id, it.name.clone()), reply.own)));
             all.extend(reply.gateways);
         }
+
+        // Drop revoked processes, and keep only the newest report of each other one.
         all.retain(|it| {
             layout
                 .as_ref()

@@ -15,7 +15,7 @@ use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
-/// Which members of a partition must hold a generation.
+/// How many members of each partition must store a bucket's new generation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Majority,
@@ -62,6 +62,7 @@ impl Coordinator {
                 });
             }
             drop(sender);
+
             let mut holding: HashSet<(u32, Replica)> = HashSet::new();
             let mut errors = Vec::new();
             let mut is_stale = false;
@@ -81,6 +82,7 @@ impl Coordinator {
                     }
                     Err(error) => errors.push(error.to_string()),
                 }
+
                 let is_enough = places.iter().all(|(_, place)| {
                     let holds = |replica| holding.contains(&(place.partition.0, replica));
                     match reach {
@@ -92,11 +94,12 @@ impl Coordinator {
                     return Ok(());
                 }
             }
+
             if is_stale {
                 self.await_newer_layout(&view).await;
                 budget.note_answers();
             }
-            // Waiting for a member that is down would keep the caller from its other buckets.
+            // Do not retry if all members are needed: waiting for one that is down would hold up the caller's other buckets.
             if reach == Reach::All || !self.may_try_again(&mut budget).await {
                 return Err(WriteError::OutcomeUnknown(errors.join("; ")));
             }

@@ -1,4 +1,4 @@
-//! When a read needs no repair, and how rows wait for a second look.
+//! Tests of when a read needs no repair, and of the queue of rows to check again.
 
 use super::*;
 use ringfort_types::id::ObjectKey;

@@ -1,7 +1,7 @@
 //! Decides whether a gateway should get traffic. No IO.
 //!
-//! All gateways see the same outage. If they all left the load balancer for it, a partial outage would become a total one. So a
-//! gateway leaves only if it can serve nothing, or if others can serve more.
+//! An outage of nodes affects all gateways alike. If they all left the load balancer because of it, a partial outage would become
+//! a total one. So a gateway leaves only if it can serve nothing, or if other gateways can serve more.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,9 +14,9 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 pub struct Readiness {
     /// Whether every standard partition has a majority of replicas that serve.
     pub is_ready: bool,
-    /// Whether a load balancer should send requests here. It should even if some partitions are down for all gateways.
+    /// Whether a load balancer should send requests here. This stays true if some partitions are down for all gateways alike.
     pub takes_traffic: bool,
-    /// What is missing, or that all is well, as a sentence.
+    /// A sentence for operators that says what is missing, or that all is well.
     pub reason: String,
 }
 
@@ -43,7 +43,8 @@ pub(super) enum Outage {
     Catalog,
 }
 
-/// Smooths the rounds' results, so that a node that comes or goes does not take every gateway out for a moment.
+/// Decides from successive rounds of pings whether this gateway takes traffic. It ignores brief changes, so that a node that
+/// starts or stops does not take every gateway out of the load balancer for a moment.
 #[derive(Default)]
 pub(super) struct TrafficGate {
     was_open: bool,
@@ -59,7 +60,7 @@ impl TrafficGate {
         let has_settled = now >= since + SETTLES_WITHIN;
         let is_open = match outage {
             Outage::None => true,
-            // When a whole cluster starts, the other nodes are about to answer.
+            // Wait before starting to take traffic: when a whole cluster starts, the other nodes are about to answer.
             Outage::Shared => self.was_open || has_settled,
             Outage::Local => self.was_open && !has_settled,
             Outage::Catalog => false,

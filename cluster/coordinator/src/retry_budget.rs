@@ -1,8 +1,8 @@
 //! How long an operation retries when its replicas are silent or refuse.
 //!
-//! Replicas that answer are asked until the operation's time is up. A majority that cannot be reached is tried again for
-//! [`NO_QUORUM_TIMEOUT`]: a restarted node is up before its connection is back, and another may have gone down just
-//! then. After that, an error helps the client more than waiting.
+//! While replicas answer, the operation retries until its deadline. If no majority can be reached, it retries only for
+//! [`NO_QUORUM_TIMEOUT`]. That covers the case where one node goes down just as another has restarted but is not connected yet.
+//! After that, an error helps the client more than waiting.
 
 use super::Coordinator;
 use ringfort_wire::timeline::Wait;
@@ -10,10 +10,10 @@ use ringfort_wire::transport::Lane;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longer than it takes to reconnect.
+/// How long an operation retries while no majority answers. This is longer than it takes to reconnect to a node.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The most that an attempt over a slow link costs of an operation's time.
+/// An attempt over a slow link uses up at most this much of the operation's time, however long it really takes.
 const SLOW_ATTEMPT_COST: Duration = Duration::from_secs(2);
 
 /// What is left of an operation's time.
@@ -27,7 +27,7 @@ pub(super) struct RetryBudget {
 }
 
 impl RetryBudget {
-    /// For an operation that begins now.
+    /// Creates the budget of an operation that begins now and must end by `deadline`.
     pub(super) fn until(deadline: Instant) -> Self {
         Self {
             deadline,
@@ -64,12 +64,13 @@ impl RetryBudget {
 }
 
 impl Coordinator {
-    /// Ends an attempt, and gives back the time that it lost on a slow link.
+    /// Ends an attempt, and extends the operation's deadline by the time that the attempt lost on a slow link.
     pub(super) fn end_attempt(&self, budget: &mut RetryBudget) {
         let now = Instant::now();
         let took = now - std::mem::replace(&mut budget.attempt_began, now);
         let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
-        // Only a transfer outlasts this many timeouts, even if its connection has broken since.
+        // Only a slow transfer can outlast three call timeouts. It counts even if its connection has broken since, and so no
+        // longer looks congested.
         let was_transfer = took > 3 * self.inner.options.call_timeout;
         if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
             budget.deadline += lost;
@@ -118,7 +119,7 @@ mod tests {
         assert!(budget.allows(WAIT));
     }
 
-    /// A connection lost late in an operation gets just as long to recover.
+    /// A connection that is lost late in an operation gets as long to recover as one that is lost early.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {
         let mut budget = budget();

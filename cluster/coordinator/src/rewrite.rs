@@ -1,4 +1,4 @@
-//! Changes how a version is stored, and nothing that a client sees of it (docs/internals/design/rewrites.md).
+//! Changes how a version is stored, without changing what clients see (docs/internals/design/rewrites.md).
 //!
 //! To replace a body: [open](Coordinator::open_rewrite) a rewrite, store the chunks under its id, read them back,
 //! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. A new wrapped key needs only the swap.
@@ -22,8 +22,10 @@ use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
-    /// Opens a hidden upload for a version, and returns the owner of its chunks. `None`: too many old bodies of this key still wait
-    /// for a replica. With `needs_room`, it does not begin on full disks, which would refuse its swap.
+    /// Starts to rewrite a version, by opening an upload that clients cannot see. Returns the owner under which to store the new
+    /// chunks, or `None` if too many of this key's replaced bodies still wait to be released.
+    ///
+    /// With `needs_room`, fails at once if the disks are full, because they would refuse the final swap.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -71,7 +73,7 @@ impl Coordinator {
         self.update_rewrites(bucket, key, &renew).await
     }
 
-    /// Ends a rewrite, unless it has ended. Its chunks become orphans.
+    /// Aborts a rewrite, if it is still open. Garbage collection then deletes its chunks.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -86,7 +88,8 @@ impl Coordinator {
         self.update_rewrites(bucket, key, &end).await.map(drop)
     }
 
-    /// Ends the rewrites of a key that have not been renewed for `age_ms`. A wrong clock costs only their work.
+    /// Aborts the rewrites of a key that have not been renewed for `age_ms`. If a wrong clock aborts one early, only its work is
+    /// lost.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -131,7 +134,8 @@ impl Coordinator {
         Ok(is_alive.load(Ordering::Relaxed))
     }
 
-    /// Swaps the storage half of a version's manifest, if it still has the old one. Object lock allows it.
+    /// Replaces a version's body, or how that is stored, provided that the version still has the old body. This is allowed even
+    /// under an object lock.
     ///
     /// # Errors
     /// As [`Coordinator::propose`]. The caller must then keep both bodies.
@@ -144,7 +148,8 @@ impl Coordinator {
         self.swap_body_and(bucket, key, swap, &|_| true).await
     }
 
-    /// Like [`Self::swap_body`], and `then` completes the edit. If it returns `false`, that attempt writes nothing and is `Outdated`.
+    /// Like [`Self::swap_body`], but also calls `then`, which can add changes to the same write. If `then` returns `false`, that
+    /// attempt writes nothing, and the outcome is `Outdated`.
     ///
     /// # Errors
     /// As [`Coordinator::swap_body`].
@@ -174,7 +179,8 @@ impl Coordinator {
         }
     }
 
-    /// Proposes what `update` makes of the rewrites at the replicas' time, if it returns `true`. Returns whether that was chosen.
+    /// Calls `update` with the key's rewrites and the replicas' time in milliseconds, and writes the result if `update` returns
+    /// `true`. Returns whether it was written.
     async fn update_rewrites(
         &self,
         bucket: BucketRef,
@@ -212,6 +218,7 @@ impl Coordinator {
                 }),
             }
         };
+
         let operation = self.operation(None);
         let proposed = Box::pin(self.propose(bucket, key, &operation, decide)).await?;
         Ok(!matches!(proposed, Proposed::Refused(())))

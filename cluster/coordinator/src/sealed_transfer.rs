@@ -1,4 +1,5 @@
-//! Carries a sealed body to another cluster without its key, as SSE-C needs.
+//! The transfer format that carries a sealed (encrypted) body to another cluster without decrypting it. SSE-C needs this, because
+//! only the client has the key.
 //!
 //! ```text
 //! body   | chunk | chunk | …
@@ -16,7 +17,8 @@ use ringfort_wire::task::boxed;
 const DIGEST_BYTES: usize = 32;
 const PREFIX_BYTES: usize = size_of::<u32>() + DIGEST_BYTES;
 
-/// Sealed chunks in the form above, and its length. `stored` yields the bytes of each chunk in one piece.
+/// Encodes sealed chunks for transfer to another cluster, and returns the total length and the stream. `stored` must yield each
+/// chunk's bytes as one item.
 #[must_use]
 pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStream) {
     let lengths = chunks
@@ -30,7 +32,7 @@ pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStr
     (length, Box::pin(framed.try_flatten()))
 }
 
-/// What precedes the stored bytes of a chunk in the form above.
+/// Returns the header that precedes a chunk's bytes in a transfer: its length and digest.
 #[must_use]
 pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
     [&chunk.len.to_le_bytes()[..], &chunk.digest]
@@ -38,10 +40,10 @@ pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
         .into()
 }
 
-/// The chunk that is arriving.
+/// A partly received chunk of a sealed body from another cluster.
 #[derive(Default)]
 pub struct IncomingChunk {
-    /// Its prefix, and once that is whole, its stored bytes.
+    /// The bytes received so far: of the chunk's header until that is complete, and then of the chunk itself.
     received: Vec<u8>,
     announced: Option<AnnouncedChunk>,
 }
@@ -54,7 +56,7 @@ struct AnnouncedChunk {
 }
 
 impl IncomingChunk {
-    /// Whether none of it has arrived.
+    /// Whether no byte of the chunk or its header has arrived.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.received.is_empty() && self.announced.is_none()
@@ -62,8 +64,9 @@ impl IncomingChunk {
 }
 
 impl BodyWriter {
-    /// Takes the next bytes of a body in the form above, and stores the chunks that they complete. Returns how much plaintext those
-    /// hold, or `None` if one is not a sealed chunk with its digest. Only for a writer that gets nothing else.
+    /// Takes the next bytes of a stream from [`export_chunks`], and stores the chunks that they complete. Returns the plaintext
+    /// size of those chunks, or `None` if a chunk is not sealed or does not match its digest. Do not mix this with
+    /// [`Self::push`].
     ///
     /// # Errors
     /// If a chunk could not be stored.
@@ -82,6 +85,7 @@ impl BodyWriter {
             if chunk.received.len() < wanted {
                 break;
             }
+
             let received = std::mem::take(&mut chunk.received);
             if let Some(whole) = chunk.announced.take() {
                 if !matches_digest(&whole.digest, &received) {
@@ -101,7 +105,8 @@ impl BodyWriter {
         Ok(Some(plain_bytes))
     }
 
-    /// Waits for the memory of the chunk that a prefix announces. `None` if that is no sealed chunk.
+    /// Parses a chunk's header, and waits for the memory to receive the chunk. Returns `None` if the header does not describe a
+    /// sealed chunk.
     async fn await_room(&mut self, prefix: &[u8]) -> Result<Option<AnnouncedChunk>, WriteError> {
         let (Some(&len), Some(&digest)) = (prefix.first_chunk(), prefix.last_chunk()) else {
             return Ok(None);

@@ -1,6 +1,8 @@
-//! Suspicions of damage on their way to the damage log. Anybody adds them without waiting, and one job of the process takes them.
+//! Queues reports of suspected damage for the damage log. Any task can add a report without waiting, and one background job takes
+//! them.
 //!
-//! Each finder has its own bounded queue, and the queues take turns. So a flood from a rebuild does not delay what a GET has met.
+//! Each source of reports has its own bounded queue, and the queues take turns. So a flood of reports from a rebuild does not
+//! delay a report from a GET.
 
 use crate::Coordinator;
 use parking_lot::Mutex;
@@ -9,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use tokio::sync::Notify;
 
-/// How many suspicions of one finder may wait: at most a megabyte.
+/// How many suspicions from one source may wait. They take at most a megabyte.
 const WAITING_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -25,11 +27,11 @@ struct Queues {
     has_overflowed: bool,
 }
 
-/// What the job takes at once.
+/// The reports of suspected damage that the damage log's job takes at once.
 pub struct SuspicionBatch {
-    /// The oldest of each finder.
+    /// The oldest suspicions from each source.
     pub suspicions: Vec<Suspicion>,
-    /// Whether any were dropped since the last batch. Only a pass over all versions finds those.
+    /// Whether a full queue has dropped suspicions since the last batch. Only a check of all versions finds that damage again.
     pub has_overflowed: bool,
 }
 
@@ -64,14 +66,15 @@ impl Queues {
 }
 
 impl Coordinator {
-    /// Reports that a version may be lost. It never waits: if too many suspicions do, all versions are verified instead.
+    /// Reports that a version may be lost, without waiting. If the queue is full, drops the report, and all versions are verified
+    /// instead.
     pub fn suspect_damage(&self, suspicion: Suspicion) {
         let suspicions = &self.inner.suspicions;
         suspicions.queues.lock().add(suspicion);
         suspicions.added.notify_one();
     }
 
-    /// Waits until a suspicion of this finder would not be dropped. For scans that can afford to wait. Cancel-safe.
+    /// Waits until the queue for `found_by` has room for a suspicion. This is for scans that can afford to wait. Cancel-safe.
     pub async fn room_for_suspicion(&self, found_by: FoundBy) {
         let suspicions = &self.inner.suspicions;
         loop {

@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! The coordinator over replicas in memory: what is answered, and what is left behind, where some of them fail.
+//! Tests of the coordinator against in-memory replicas: what it answers, and what it leaves stored, when some replicas fail.
 
 mod busy;
 mod chunks;
@@ -72,14 +72,14 @@ impl Rig {
         }
     }
 
-    /// Has the nodes' clocks be so far behind, in milliseconds.
+    /// Sets how far each node's clock is behind, in milliseconds.
     fn set_behind(&self, behind_ms: [u64; 3]) {
         for (node, behind_ms) in self.cluster.nodes.lock().iter_mut().zip(behind_ms) {
             node.behind_ms = behind_ms;
         }
     }
 
-    /// Writes the one key, and waits until every replica has it.
+    /// Writes the key `k`, and waits until every replica has it.
     async fn put_on_all(&self, body: &'static str) {
         self.put("k", body).await.unwrap();
         until(|| {
@@ -107,7 +107,7 @@ impl Rig {
             .await
     }
 
-    /// Reads an object that is this chunk of four bytes.
+    /// Reads an object that consists of this one chunk.
     async fn read_chunk(&self, chunk: ChunkRef) -> Vec<Result<Bytes, ReadError>> {
         self.read_chunks(vec![chunk]).collect().await
     }
@@ -276,7 +276,7 @@ async fn a_listing_that_meets_only_deleted_keys_in_its_time_goes_on_behind_them(
         assert_eq!(page.next, Some(After::Key(format!("k{n}"))));
         query.after = page.next.unwrap();
     }
-    // Whoever can go on from entries only is not told of an end that is none.
+    // A caller that can continue only from an entry gets an error, because an empty page would look like the end.
     let page = rig.coordinator.list(BUCKET, &query).await;
     assert!(matches!(page, Err(ReadError::NotEnoughReplicas(_))));
 }
@@ -289,7 +289,7 @@ fn chunk(id: u8, data: &[u8]) -> ChunkRef {
     }
 }
 
-/// Waits for what happens in the background.
+/// Lets background tasks run until `is_so` returns `true`. Panics if it never does.
 async fn until(mut is_so: impl FnMut() -> bool) {
     for _ in 0..100_000 {
         if is_so() {

@@ -1,5 +1,5 @@
-//! What the object layer needs to keep bodies in tiers (docs/internals/design/tiers.md). The coordinator itself never
-//! reaches a tier.
+//! Support for the object layer, which keeps bodies in tiers, that is, in other stores (docs/internals/design/tiers.md). The
+//! coordinator itself never contacts a tier.
 
 use crate::memory::ChunkDemand;
 use crate::{Coordinator, Reservation};
@@ -9,21 +9,21 @@ use ringfort_types::manifest::ChunkRef;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 
-/// Any more are left to the tier's scan.
+/// How many possibly unused bodies may wait for a check. Any more are left to the tier's scan.
 const SUSPECTS_MAX: usize = 100_000;
-/// A frame, and the buffer of its connection.
+/// The memory of one download from a tier: a frame, and the connection's buffer.
 const DOWNLOAD_BYTES: usize = 192 << 10;
 
-/// A body in a tier that its version may no longer need. This alone justifies no deletion.
+/// A body in a tier that its version may no longer need. It must be checked before it is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuspectBody {
-    /// Its tier.
+    /// The name of the tier that holds the body.
     pub tier: String,
-    /// The id in its name.
+    /// The id that is part of the body's name in the tier.
     pub id: UploadId,
-    /// Its size in bytes.
+    /// The body's size in bytes.
     pub size: u64,
-    /// An era in which its version or its upload still existed.
+    /// An era in which the body's version or upload still existed. The era counts the cluster's runs of `unsafe-recover`.
     pub era: Era,
 }
 
@@ -52,7 +52,7 @@ impl Coordinator {
         }
     }
 
-    /// Waits for the next such body. Cancel-safe.
+    /// Waits for the next body that was passed to [`Self::suspect_tiered`]. Cancel-safe.
     pub async fn next_suspect(&self) -> Option<SuspectBody> {
         self.inner.suspects.receiver.lock().await.recv().await
     }
@@ -63,13 +63,15 @@ impl Coordinator {
         self.inner.options.delete_grace
     }
 
-    /// Counts the buffers of a download from a tier. Like any download, it goes on when no memory is left.
+    /// Reserves memory for the buffers of a download from a tier. Never waits: like any download, it proceeds even if no memory
+    /// is left.
     #[must_use]
     pub fn reserve_download(&self) -> Reservation {
         self.inner.memory.reserve_piece(DOWNLOAD_BYTES)
     }
 
-    /// Waits for the memory of a whole chunk, which a slow store may keep for long. The caller must hold no other chunk.
+    /// Waits for the memory of a whole chunk, which a slow remote store may tie up for a long time. The caller must hold no other
+    /// chunk.
     pub async fn reserve_whole(&self, chunk: &ChunkRef) -> Reservation {
         let demand = ChunkDemand {
             wanted: chunk.len as usize,

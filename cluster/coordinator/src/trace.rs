@@ -1,4 +1,6 @@
-//! Carries this process's traced requests to the boards of the control set, and reads those (docs/internals/design/trace.md).
+//! Sends this process's traced requests to the control nodes, and reads traces from them (docs/internals/design/trace.md).
+//!
+//! Each control node collects requests on a *board*, which readers query. A *watch* is a query that a reader follows live.
 
 use crate::Coordinator;
 use futures_util::future::join_all;
@@ -16,26 +18,29 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// A process's side of tracing.
+/// Collects this process's traced requests until they are reported.
 #[derive(Default)]
 pub struct Tracer {
-    /// Counts the exchanges: a clock that costs a request nothing.
+    /// The number of reporting rounds so far, about one per second. Requests use it as a cheap clock.
     pub round: AtomicU32,
     pub is_watched: AtomicBool,
-    /// This round's requests of each severity.
+    /// The number of requests of each severity in the current round.
     counts: [AtomicU32; 3],
     unsent: Mutex<ReportTraceRequest>,
-    /// For this process's own readers, who thus need no control node.
+    /// A local collection of traced requests, so that readers in this process need no control node.
     board: Mutex<TraceBoard>,
 }
 
 impl Tracer {
-    /// Counts a request, and returns how many like it this round has had before.
+    /// Counts a request, and returns how many of the same severity came before it in this round.
     pub fn count(&self, severity: Severity) -> u32 {
         self.counts[severity as usize].fetch_add(1, Relaxed)
     }
 
-    /// Offers a request to the watches. Never waits for a reader. `complete` adds what neither filters nor sums need.
+    /// Adds a finished request to the live traces that it matches. With `kept`, also stores it for later queries. Never waits for
+    /// a reader.
+    ///
+    /// `complete` fills in the details that filters and totals do not need. It is called only if the request is copied.
     pub fn record(
         &self,
         request: &mut TracedRequest,
@@ -61,19 +66,23 @@ impl Coordinator {
         &self.inner.tracer
     }
 
-    /// Reports requests and learns of watches, every second.
+    /// Every second, reports the traced requests to the control nodes, and learns which queries their readers are watching.
     #[boxed]
     pub async fn report_traces(self) {
         let (tracer, pulse) = (self.tracer(), Pulse::new(self.environment().now_ms()));
-        // Each watch's page goes to one board, so that no reader gets it twice. `None` is this process's own.
+        // The board that gets the requests of each watched query. There is only one, so that no reader sees a request twice.
+        // `None` stands for this process's own board.
         let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
         let blank = |it: &(TraceQuery, TracePage)| (it.0.clone(), TracePage::default());
+
         loop {
             self.publish_latencies(tracer.round.fetch_add(1, Relaxed));
             tracer.counts.iter().for_each(|it| it.store(0, Relaxed));
             if tracer.unsent.lock().gateway.is_empty() {
                 tracer.unsent.lock().gateway = self.process_name().unwrap_or_default();
             }
+
+            // Take what has been collected, and leave blank pages for the requests that finish meanwhile.
             let (mut pages, report) = {
                 let mut unsent = tracer.unsent.lock();
                 let (pages, kept) = (take(&mut unsent.pages), take(&mut unsent.kept));
@@ -81,6 +90,8 @@ impl Coordinator {
                 unsent.pages.extend(pages.iter().map(blank));
                 (pages, ReportTraceRequest { kept, ..report })
             };
+
+            // Report to every board. Each replies with the queries that its readers are watching.
             let sent = Vec::from_iter(pages.iter().map(|it| (it.0.clone(), it.1.matched())));
             let is_for = |query: &TraceQuery, board| routes.contains(&(query.clone(), board));
             let mut report_for = |board| ReportTraceRequest {
@@ -100,6 +111,8 @@ impl Coordinator {
                     }
                 }
             }
+
+            // Keep a page for each query that is still watched. Requests sent to a silent board count as dropped.
             routes = wanted;
             {
                 let pages = &mut tracer.unsent.lock().pages;
@@ -113,6 +126,7 @@ impl Coordinator {
                     pages.push((query.clone(), page));
                 }
             }
+
             tracer.is_watched.store(!routes.is_empty(), Relaxed);
             ringfort_jobs::report::pass_finished();
             pulse.wait(Duration::from_secs(1)).await;
@@ -126,7 +140,7 @@ impl Coordinator {
         }
     }
 
-    /// What all boards have for a query, oldest first.
+    /// Returns the traced requests that match a query, from this process and all control nodes, oldest first.
     #[boxed]
     pub async fn read_trace(&self, query: TraceQuery) -> TracePage {
         let mut page = self.tracer().board.lock().read(&query, Instant::now());
@@ -142,7 +156,7 @@ impl Coordinator {
             if query.watch.is_some() {
                 page.merge(other);
             } else if other.matched() >= page.matched() {
-                // Every board gets every kept request, so the fullest has missed the fewest.
+                // Slow and failed requests are sent to every board, so use only the board that has the most.
                 page = other;
             }
         }

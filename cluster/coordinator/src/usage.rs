@@ -1,4 +1,4 @@
-//! Bucket usage, from the counts that the replicas of their partitions keep.
+//! Computes how much each bucket holds, from the counts that the replicas of its partitions keep.
 
 use super::list::places_of;
 use super::view::Place;
@@ -58,6 +58,7 @@ impl Coordinator {
         let mut asked: FuturesUnordered<_> = nodes
             .map(|node| self.call(node.id, Lane::Metadata, request.clone(), Bytes::new()))
             .collect();
+
         let (count, mut answered) = (asked.len(), 0);
         let mut deadline = round_deadline();
         let mut said = UsageReports::new();
@@ -81,7 +82,7 @@ impl Coordinator {
 /// it, and whatever is on a majority is counted.
 fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<Usage> {
     let layout = &place.view.layout;
-    // New members have not copied everything yet.
+    // While the partition moves, use only its old members. New members have not copied everything yet.
     let holders = layout.old_members(place.partition);
     let holders = holders.unwrap_or_else(|| place.rule.members());
     let disks = holders.iter().filter_map(|holder| said.get(&holder.disk));
@@ -89,7 +90,8 @@ fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<
     middle(disks.map(|disk| disk.get(&key).copied().unwrap_or_default()))
 }
 
-/// The median of each figure separately; of two, the higher.
+/// Returns the median of the object counts, and separately of the byte counts. With an even number of values, takes the higher
+/// one.
 fn middle(all: impl Iterator<Item = Usage>) -> Option<Usage> {
     let (mut objects, mut bytes): (Vec<u64>, Vec<u64>) =
         all.map(|usage| (usage.objects, usage.bytes)).unzip();

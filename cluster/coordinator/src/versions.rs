@@ -18,7 +18,8 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 
-/// Stamps a key's new version, and combines its write with the version rows that `change` requires to be written first.
+/// Completes the `write` of a key's new version. Adds the rows that must be written first, such as the copy of the version that
+/// it replaces. Also stamps the new version with the bucket's generation, for snapshots.
 #[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
@@ -35,8 +36,10 @@ pub fn behind_rows<R>(
         rows.extend(state.alias().map(|it| bare_row(key, it.row, &it.state())));
     }
     rows.extend(change.drops.map(|id| tombstone(key, id)));
+
     if let (Some(before), Change::Write { state, .. }) = (seen.state, &mut write) {
-        // An amendment stays in the value: copying it would need a read of its row.
+        // Write tombstones for the versions that were removed earlier. Other pending changes to older versions stay in the key's
+        // value, because copying them to their rows would need a read.
         let mut overrides = before.overrides();
         for id in before.overrides().removed() {
             rows.push(tombstone(key, id));
@@ -46,6 +49,7 @@ pub fn behind_rows<R>(
         rows.extend(alias_tombstones(key, before));
         state.set_removed_aliases(Vec::new());
     }
+
     if let Change::Write { state, .. } = &mut write {
         let before = seen.state.map(KeyState::stamp).unwrap_or_default();
         let stamp = seen
@@ -53,6 +57,7 @@ pub fn behind_rows<R>(
             .map(|it| Stamp::on_top(seen.ballot, it, before));
         state.set_stamp(stamp.unwrap_or_default());
     }
+
     match rows.is_empty() {
         true => write,
         false => Change::WriteBehind {
@@ -64,7 +69,8 @@ pub fn behind_rows<R>(
     }
 }
 
-/// The rows of a version that is inserted below the newest: first its own, then its alias. `version` is a state that holds only it.
+/// Returns the rows to write for a version that is inserted below its key's newest: the version's own row, and then its alias
+/// row, if it has one. `version` is a state that holds only that version.
 #[must_use]
 pub fn inserted_rows(
     key: &RowKey,
@@ -72,7 +78,7 @@ pub fn inserted_rows(
     (id, mut version): (Ballot, KeyState),
     body: InlineBody,
 ) -> Vec<RowWrite> {
-    // However old its date and its id, it arrives after every snapshot.
+    // Stamp the version with the current generation. However old its date and id are, no existing snapshot may show it.
     version.set_stamp(Stamp {
         generation: seen.generation.unwrap_or_default(),
         ..Stamp::default()
@@ -85,8 +91,11 @@ pub fn inserted_rows(
     [row].into_iter().chain(alias).collect()
 }
 
-/// Copies the newest version of the value seen to its row. Every copy records `until`, because it may overwrite the one of a rival
-/// whose new version is yet chosen.
+/// Builds the write that copies a key's newest version to its own row. `until` is the generation in which the version is
+/// replaced.
+///
+/// Every copy records `until`, even if this proposal replaces nothing. The copy may overwrite that of a competing writer, whose
+/// new version can still take effect.
 fn row_of_newest(
     key: &RowKey,
     state: &KeyState,
@@ -105,6 +114,7 @@ fn row_of_newest(
     kept.set_original_id(state.original_id());
     kept.set_origin(state.origin().as_ref());
     kept.set_stamp(state.stamp().replaced(until.unwrap_or_default()));
+
     RowWrite {
         row: row_key(key, newest.id),
         state: kept.encode(),
@@ -137,7 +147,8 @@ fn bare_row(key: &RowKey, id: Ballot, state: &KeyState) -> RowWrite {
 }
 
 impl Coordinator {
-    /// A state whose newest version is `id`, by a linearizable read; `None` if that version does not exist.
+    /// Reads version `id` of a key, linearizably. Returns a state that has it as the newest version, or `None` if it does not
+    /// exist.
     ///
     /// # Errors
     /// If a read fails.
@@ -162,8 +173,8 @@ impl Coordinator {
         Ok(state.resolve_kept_row(id, row.state))
     }
 
-    /// Since when the versions before `version` have been noncurrent. That is when it was made, except for a null version, which
-    /// may have replaced other null versions.
+    /// Returns the time since which the versions before `version` have been noncurrent. That is when `version` was created,
+    /// unless it is a null version that overwrote earlier null versions. Then the first of those counts.
     ///
     /// # Errors
     /// If the read fails.
@@ -189,8 +200,8 @@ impl Coordinator {
         Ok(version.made_ms)
     }
 
-    /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked. The
-    /// current version is among them if it is older than `id`. Runs of removed versions are skipped however long that takes.
+    /// Lists up to `limit` (at most 1,000) versions of one key that are older than `id`, newest first. They include the current
+    /// version if it is older than `id`. Asks only the key's replicas, and has no deadline for skipping removed versions.
     ///
     /// # Errors
     /// If the listing fails.
@@ -218,6 +229,7 @@ impl Coordinator {
             delimiter: None,
             limit,
         };
+
         let mut found = Vec::new();
         loop {
             let mut page = self.list_versions(of_key, &query).await?;
@@ -233,7 +245,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a key names a removed or amended version, whose row may be out of date.
+/// Whether a key's value records a removal or change of a version that the version's row may not reflect yet.
 #[must_use]
 pub fn is_untidy(state: &KeyState) -> bool {
     state.versions().removed.is_some() || !state.overrides().is_empty()

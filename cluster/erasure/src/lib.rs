@@ -1,4 +1,5 @@
-//! Reed-Solomon fragments of a sealed chunk, in the format of [`ringfort_types::fragment`]. No IO.
+//! Splits a sealed chunk into Reed-Solomon fragments, and rebuilds lost ones. A code has k data and m parity fragments, and any k
+//! of them determine the rest. The format is that of [`ringfort_types::fragment`]. No IO.
 //!
 //! Encoding is deterministic: a rebuilt fragment equals the lost one, digest included.
 
@@ -27,7 +28,7 @@ pub type Fragment = (ChunkRef, Bytes);
 /// Why fragments could not be computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodingError {
-    /// More fragments may help.
+    /// Too few intact fragments were given. Trying again with more may help.
     #[error("too few intact fragments are left")]
     TooFewFragments,
     /// The input or the result is not what the writer has stored.
@@ -38,10 +39,11 @@ pub enum CodingError {
     NotCoded,
 }
 
-/// Ends a chunk that is being sealed. Returns it with all its fragments, and hashes each byte once.
+/// Finishes sealing a chunk, and encodes it. Returns the chunk's reference, its bytes and all its fragments. Unlike sealing and
+/// then calling [`encode`], this hashes each byte only once.
 ///
 /// # Errors
-/// [`CodingError::NotCoded`].
+/// [`CodingError::NotCoded`] if the chunk's length or id does not allow fragments.
 pub fn finish_and_encode(
     code: Code,
     id: ChunkId,
@@ -64,10 +66,10 @@ pub fn finish_and_encode(
     Ok((chunk, data, stripe.into_fragments(id)?))
 }
 
-/// All fragments of a whole copy, by index. The data fragments share its memory.
+/// Computes all fragments of a chunk, in the order of their indexes. The data fragments share the memory of `data`.
 ///
 /// # Errors
-/// If `data` is not that chunk, or the chunk cannot be coded.
+/// If `data` does not match the chunk's digest, or the chunk cannot be coded.
 pub fn encode(code: Code, chunk: &ChunkRef, data: &Bytes) -> Result<Vec<Fragment>, CodingError> {
     let seal = chunk.seal().ok_or(CodingError::NotCoded)?;
     if !matches_digest(&chunk.digest, data) {
@@ -76,16 +78,18 @@ pub fn encode(code: Code, chunk: &ChunkRef, data: &Bytes) -> Result<Vec<Fragment
     EncodedStripe::of_chunk(code, &seal.salt, data)?.into_fragments(chunk.id)
 }
 
-/// Computes a fragment from any k of the same chunk. Skips duplicates and damaged ones.
+/// Rebuilds the fragment `index` from any k fragments of the same chunk. Skips duplicate and damaged fragments.
 ///
 /// # Errors
-/// If fewer than k are intact, or the result is not the fragment that the writer has computed.
+/// If fewer than k fragments are intact, or the result is not the fragment that the writer computed.
 pub fn rebuild(code: Code, index: u8, fragments: &[Fragment]) -> Result<Fragment, CodingError> {
     let intact: Vec<(FragmentSeal, &Fragment)> = fragments
         .iter()
         .filter(|(chunk, data)| matches_digest(&chunk.digest, data))
         .filter_map(|it| Some((FragmentSeal::parse(&it.0.digest, it.0.len)?, it)))
         .collect();
+
+    // Find k fragments whose seals say that they were encoded together.
     let shards_like = |first: &FragmentSeal| -> BTreeMap<u8, Shard> {
         intact
             .iter()
@@ -106,6 +110,8 @@ pub fn rebuild(code: Code, index: u8, fragments: &[Fragment]) -> Result<Fragment
         .map(|(seal, (chunk, _))| (seal, chunk.id, shards_like(seal)))
         .find(|(.., shards)| shards.len() >= code.k())
         .ok_or(CodingError::TooFewFragments)?;
+
+    // The checksum covers all fragments, so verifying the result takes all of them.
     let stripe = EncodedStripe::complete(code, seal.stripe, shards)?;
     if stripe.checksum() != seal.checksum {
         return Err(CodingError::Mismatch);
@@ -162,7 +168,7 @@ impl EncodedStripe {
             .collect();
         let computed = reconstruct(code, &sources, &missing)?;
         for (index, data) in missing.into_iter().zip(computed) {
-            // Back into a buffer, so that the memory is reused.
+            // Wrap the bytes in a pooled buffer again, so that their memory is reused once they are dropped.
             let data = Buffer::from(data)
                 .freeze()
                 .slice(..key.geometry.fragment_len(index) as usize);
@@ -177,7 +183,7 @@ impl EncodedStripe {
         std::array::from_fn(|at| hash.as_bytes()[at])
     }
 
-    /// `id` is that of any piece of the chunk.
+    /// Gives each shard its id and digest. `id` may be the id of the chunk or of any of its fragments.
     fn into_fragments(self, id: ChunkId) -> Result<Vec<Fragment>, CodingError> {
         let id = PieceId::parse(id.0).ok_or(CodingError::NotCoded)?;
         let (stripe, checksum) = (self.key, self.checksum());

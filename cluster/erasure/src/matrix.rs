@@ -6,8 +6,8 @@ use ringfort_ring::code::Code;
 use ringfort_wire::buffers::Buffer;
 use rusty_erasure::compat::reed_solomon_erasure_matrix;
 
-/// Computes a range of the `wanted` fragments from the same range of k others, given with their indexes. A source that is shorter
-/// than the longest continues with zeros. The caller must verify the result.
+/// Computes a range of the `wanted` fragments from the same range of k other fragments, which `sources` gives with their indexes.
+/// A source that is shorter than the longest is treated as padded with zeros. The caller must verify the result.
 ///
 /// # Errors
 /// If there are fewer than k distinct sources, or an index is outside the code.
@@ -19,6 +19,7 @@ pub fn reconstruct(
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
+
     let mut shards: Vec<Option<&[u8]>> = vec![None; code.width()];
     for (index, data) in sources {
         *shards
@@ -62,8 +63,8 @@ pub fn reconstruct(
     Ok(results.into_iter().map(Buffer::into_unique).collect())
 }
 
-/// Whether the last k of these fragments decode to the others. They are the same range of distinct fragments, ordered by index, so
-/// all parity among them takes part. `None` if there are no others to compare with.
+/// Checks parity, by decoding the first of `fragments` from the last k and comparing them. `fragments` must hold the same range
+/// of distinct fragments, ordered by index, so that all parity among them is used. Returns `None` if there are no more than k.
 #[must_use]
 pub fn parity_decodes(code: Code, fragments: &[(u8, Bytes)]) -> Option<bool> {
     let spare = fragments.len().checked_sub(code.k()).filter(|it| *it > 0)?;

@@ -1,11 +1,11 @@
-//! Checks the arithmetic on this processor, for which the library picks its own SIMD code. Wrong parity would get a valid MAC,
-//! and would show only after a disk is lost.
+//! Checks that erasure coding is correct on this processor, for which the library picks its own SIMD code. Wrong parity would get
+//! a valid MAC, and would be noticed only after a disk is lost.
 
 use crate::matrix::{parity_decodes, reconstruct};
 use bytes::Bytes;
 use ringfort_ring::code::Code;
 
-/// The library has a kernel for each number of parity fragments.
+/// The codes to test, as (data, parity) fragments. The library has separate code for each number of parity fragments.
 const CODES: [(u8, u8); 8] = [
     (2, 1),
     (4, 2),
@@ -16,12 +16,12 @@ const CODES: [(u8, u8); 8] = [
     (9, 7),
     (8, 8),
 ];
-/// Many vectors of any width, and a remainder.
+/// The length of a test fragment. It spans many SIMD vectors of any width, and leaves a remainder.
 const FRAGMENT_BYTES: usize = 66_003;
 /// BLAKE3 of all parity fragments, as a separate implementation of the format computes them.
 const PARITY_HASH: &str = "5cf38dba841420038ede8d8958bf0ecf00f4514ab3b0393c37cabb46b7d5dd09";
 
-/// The library does not compute Ringfort's code on this machine.
+/// The erasure coding library gives wrong results on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the self-test of erasure codes gave wrong results, so this process would store parity that restores nothing. Test this \

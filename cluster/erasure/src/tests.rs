@@ -6,7 +6,7 @@ fn code(text: &str) -> Code {
     text.parse().unwrap()
 }
 
-/// The example of the formats page, if `len` is 100,000.
+/// Seals `len` zeros. With a `len` of 100,000, this is the example in docs/reference/formats.md.
 fn sealer(len: usize) -> ChunkSealer {
     let mut sealer = ChunkSealer::new(&DataKey::new([7; 32]), [1; 16], len);
     sealer.push(&vec![0; len]);
@@ -123,7 +123,8 @@ fn product(mut one: u8, other: u8) -> u8 {
     sum
 }
 
-/// The formats page, without the library: fragment `at` is the polynomial through the data fragments, evaluated at `at`.
+/// Computes fragment `at` without the library, as docs/reference/formats.md defines it: the polynomial through the data
+/// fragments, evaluated at `at`.
 fn interpolated(data: &[(u8, Bytes)], at: u8) -> Vec<u8> {
     let inverse = |of| (1..=u8::MAX).find(|it| product(of, *it) == 1).unwrap();
     let mut sums = vec![0; data[0].1.len()];

@@ -21,11 +21,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// How many lone rows of a sparse page are read one by one. If there are more, asking for all rows is cheaper.
+/// How many *lone* rows a page of uploads may have: rows that some replicas send and others omit. Each can need a read of its
+/// own, so beyond this number it is cheaper to ask the replicas to omit nothing.
 const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {
-    /// One request to every node, merged as far as a majority of each shard has examined.
+    /// Fetches one page from the nodes, with retries, and merges their answers as far as a majority of each shard has examined.
     pub(super) async fn merged_page(
         &self,
         bucket: BucketRef,
@@ -35,9 +36,11 @@ impl Coordinator {
     ) -> Result<(MergedPage, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut list = request(bucket, query, after);
-        // Requests that list the catalog or one key's versions on their way must not wait behind clients' listings.
+        // Internal listings of the catalog, or of one key's versions, skip the queue. They serve other requests, which must not
+        // wait behind clients' listings.
         let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
         let mut is_sparse = query.what == ListWhat::Uploads;
+
         loop {
             list.examine_limit = EXAMINE_LIMIT | if is_sparse { SPARSE_LISTING } else { 0 };
             let turn = match is_look_up {
@@ -51,8 +54,10 @@ impl Coordinator {
             if let Some(turn) = turn {
                 turn.end(page.is_ok());
             }
+
             let why = match page {
-                // Most likely an older build has sent all its rows, and a newer one has not.
+                // Most likely a node with an older release has sent all its rows, while a newer one has omitted those without
+                // uploads. Ask again for all rows.
                 Ok((merged, pages))
                     if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
                 {
@@ -97,10 +102,13 @@ impl Coordinator {
         if view.layout.level < level::COMPARED_LISTINGS {
             return of_all.await;
         }
+
+        // Try the cheap way first, in which replicas compare rows. If that fails or is slow, ask all replicas for their rows.
         let mut compared = Box::pin(self.compared_page(bucket, query, list, size, &shards));
         let (hedge, began) = (&self.inner.list_hedge, Instant::now());
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
-        // A job's answer may be waiting for its turn, which says nothing about the disk.
+        // Only clients' listings fall back when they are slow. A background job's request may just be queued at the node, which
+        // does not mean that the disk is slow.
         let hedges = Lane::current() == Lane::Metadata;
         let page = tokio::select! {
             biased;
@@ -120,6 +128,7 @@ impl Coordinator {
         Ok(page)
     }
 
+    /// Asks every disk for its rows, and returns the pages as soon as they cover a majority of each shard.
     async fn ask(
         &self,
         list: &ListRequest,
@@ -156,6 +165,7 @@ impl Coordinator {
             }));
         }
         drop(sender);
+
         let mut pages: Vec<NodePage> = Vec::new();
         let mut refused = None;
         let mut errors = Vec::new();
@@ -163,7 +173,7 @@ impl Coordinator {
         while let Ok(Some((node, claims, reply, behind))) =
             timeout_at(deadline, answers.recv()).await
         {
-            // It will adopt the newer layout, and is asked again.
+            // A disk with an outdated layout will catch up, so remember its refusal as a reason to retry.
             refused = refused.or(behind);
             if let Some((Shard(shard), _)) = shard_lacking(&reply, &claims) {
                 errors.push(format!("{node}: does not hold shard {shard}"));
@@ -188,11 +198,13 @@ impl Coordinator {
                 }
                 Err(error) => errors.push(format!("{node}: {error}")),
             }
+
             let rules = shards.iter().map(|(shard, place)| (*shard, &place.rule));
             if is_enough(rules, &pages) {
                 return Ok(pages);
             }
         }
+
         Err(match refused {
             Some(refusal) => ListError::Refused(refusal),
             None => ListError::Silent(errors.join("; ")),
@@ -200,7 +212,7 @@ impl Coordinator {
     }
 }
 
-/// The list request, without shards and a limit yet.
+/// Builds a list request. The caller fills in the shards and the limit.
 fn request(bucket: BucketRef, query: &ListQuery, after: &After) -> ListRequest {
     ListRequest {
         bucket: bucket.id,
@@ -228,7 +240,8 @@ pub(crate) fn places_of(bucket: BucketRef, view: &Arc<ClusterView>) -> Vec<(Shar
         .collect()
 }
 
-/// Groups the shards by disk, not by node: a node may hold several replicas of a shard, and an answer speaks for only one.
+/// Groups the shards' replicas by disk. Grouping by node would not do: a node may hold several replicas of a shard, but one
+/// answer covers only one of them.
 pub(crate) fn claims_by_disk(
     shards: &[(Shard, Place)],
 ) -> BTreeMap<(NodeId, DiskId), Vec<ShardClaim>> {
@@ -249,8 +262,8 @@ pub(crate) fn claims_by_disk(
     by_disk
 }
 
-/// Whether a majority of each shard's replicas is in the pages. A disk is the same replica in many shards, but its page may cover
-/// only some of them, and counts only for those.
+/// Whether the pages cover a majority of each shard's replicas. A disk has the same `Replica` id in many shards, but its page
+/// counts only for the shards that the page covers.
 fn is_enough<'a>(
     rules: impl IntoIterator<Item = (Shard, &'a QuorumRule)>,
     pages: &[NodePage],
@@ -263,9 +276,10 @@ fn is_enough<'a>(
     })
 }
 
-/// The shard that the caller's layout places on the answering disk, but that the disk no longer (or not yet) holds. The other
-/// shards can be listed without it. Includes the refusal if the disk's layout is older than the caller's. If the disk has a newer
-/// layout, the request is repeated with that one instead.
+/// If a disk has refused a listing because it does not hold one of the shards (yet, or any more), returns that shard. The disk
+/// can still list its other shards. Also returns the refusal if the disk's layout is older than ours.
+///
+/// Returns `None` if the disk's layout is newer, because the whole request must then be repeated with that layout.
 fn shard_lacking(
     reply: &Result<(ListReply, Bytes), CallError>,
     claims: &[ShardClaim],
@@ -327,9 +341,8 @@ mod tests {
         assert_eq!(lacking(Reason::Generation, 5), None);
     }
 
-    /// All disks of a young cluster are the same replica in every shard. Two of them that had not taken in the newer
-    /// layout of one shard were left out of it and counted for it all the same, by their other shards: what that shard
-    /// held was missing in the listing.
+    /// In a new cluster, a disk has the same `Replica` id in every shard. A disk with an outdated layout for one shard omits that
+    /// shard from its page. If the page still counted for that shard, the shard's keys could be missing from the listing.
     #[test]
     fn a_page_counts_only_for_the_shards_that_it_has() {
         let replica = |disk| Replica {

@@ -1,6 +1,7 @@
 //! The usual way to build a page: one replica of each shard sends its rows, and the rest of a majority confirm that they match.
 //!
-//! In shards that match, every row is agreed. For the others we get all rows, as if every replica had sent them.
+//! In a shard whose replicas match, a majority agrees on every row. A replica that differs sends its own rows, and those shards
+//! are merged row by row.
 
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
@@ -23,7 +24,7 @@ use ringfort_wire::message::{
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeSet;
 
-/// An entry that was shown, and its shard.
+/// An entry that a replica has sent, with its shard.
 type Row = (Shard, ListEntry);
 
 /// A node's result for the shards that it compared.
@@ -35,7 +36,8 @@ struct ComparedShards {
 }
 
 impl Coordinator {
-    /// Returns `None` if a disk did not answer, or refused.
+    /// Builds a page by fetching each shard's rows from one replica, and having other replicas compare them. Returns `None` if a
+    /// disk did not answer, or refused.
     pub(super) async fn compared_page(
         &self,
         bucket: BucketRef,
@@ -45,6 +47,8 @@ impl Coordinator {
         shards: &[(Shard, Place)],
     ) -> Option<(MergedPage, Vec<NodePage>)> {
         let plan = self.plan_listing(shards)?;
+
+        // One replica of each shard sends its rows.
         let asked = join_all(plan.show.iter().map(|asked| async move {
             let list = size.request(list, &asked.claims);
             match self.answer(asked, list).await? {
@@ -60,6 +64,8 @@ impl Coordinator {
         }));
         let pages: Option<Vec<_>> = asked.await.into_iter().collect();
         let (rows, up_to) = shown_by_all(pages?);
+
+        // The rest of each majority gets a digest of those rows, and sends its own only where they differ.
         let mut shown = vec![Shown::default(); usize::from(bucket.shard_count.max(1))];
         for entry in &rows {
             if let Some(of_shard) = shown.get_mut(usize::from(shard_of(entry, bucket).0)) {
@@ -74,7 +80,7 @@ impl Coordinator {
                 shards: asked.claims.clone(),
                 ..list.clone()
             };
-            // It may hold a few more rows than were shown.
+            // The comparing disk may have to examine a few more rows than the disk that sent them.
             list.examine_limit += EXAMINE_LIMIT;
             let compare = CompareListRequest {
                 list,
@@ -99,6 +105,7 @@ impl Coordinator {
             }
         }));
         let compared: Option<Vec<_>> = compared.await.into_iter().collect();
+
         Some(judged_by_shard(
             (bucket, query),
             &plan.show,
@@ -112,7 +119,8 @@ impl Coordinator {
         reply.await.ok().map(|(reply, _)| reply)
     }
 
-    /// A disk that has lost a replica is asked last. One that merely has a different layout will soon answer.
+    /// If the refusal shows that a disk has lost a replica, makes later listings prefer other disks. A disk that merely has a
+    /// different layout is not avoided, because it will soon answer.
     fn note_refusal(&self, asked: &NodeRequest, shard: Shard, refusal: &Refusal) {
         if let Some((_, None)) = lacking(shard, refusal, &asked.claims)
             && let Some(claim) = asked.claims.iter().find(|claim| claim.shard == shard)
@@ -133,7 +141,7 @@ fn add(shown: &mut Shown, entry: &ListEntry) {
     }
 }
 
-/// The key of an entry, or that of its witness.
+/// Returns an entry's key. For a common prefix, returns its witness: a live key under the prefix.
 const fn key_of(entry: &ListEntry) -> &ringfort_types::id::ObjectKey {
     match entry {
         ListEntry::Row { key, .. } | ListEntry::Version { key, .. } => key,
@@ -166,9 +174,11 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     (rows, up_to)
 }
 
-/// In a shard where all the disks asked hold the same rows, those rows are agreed, because the disks form a majority. In other
-/// shards all rows are merged. A disk that differs counts even if the rest are a majority: it may have folded other keys into a
-/// prefix whose witness is in that shard.
+/// Combines the rows that were sent with the results of comparing them.
+///
+/// If all the disks asked hold the same rows of a shard, those rows are agreed, because the disks form a majority. The other
+/// shards are merged row by row. A disk that differs is included even if the rest are a majority: it may have grouped keys of
+/// other shards under a common prefix, which it reports only through one key in this shard.
 fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
     show: &[NodeRequest],
@@ -181,6 +191,8 @@ fn judged_by_shard(
         let names = in_order(rows.into_iter().map(agreed_name).collect());
         return (MergedPage { names, up_to }, Vec::new());
     }
+
+    // For the shards that differ, reconstruct the page that each disk would have sent.
     let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
         .into_iter()
         .map(|entry| (shard_of(&entry, bucket), entry))
@@ -198,7 +210,7 @@ fn judged_by_shard(
         pages.push(page_of(&asked.claims, entries, up_to.clone()));
     }
     for it in compared {
-        // The disk did not send the rows of shards that matched.
+        // The disk did not send the rows of shards that matched, so fill in the rows that it compared.
         let is_same = |shard: &Shard| {
             let mut claims = it.claims.iter();
             claims.any(|claim| claim.shard == *shard) && !it.differing.contains(shard)
@@ -210,6 +222,7 @@ fn judged_by_shard(
         let entries = differing.chain(same).collect();
         pages.push(page_of(&it.claims, entries, it.up_to));
     }
+
     let mut merged = merge(&mut pages, query, bucket);
     let bound = merged.up_to.as_deref();
     let agreed = agreed.into_iter().map(|(_, entry)| entry);
@@ -221,7 +234,7 @@ fn judged_by_shard(
     (merged, pages)
 }
 
-/// An entry that a majority shows.
+/// Turns an entry that a majority agrees on into a resolved name.
 fn agreed_name(entry: ListEntry) -> (Name, Candidate) {
     match found_in(entry) {
         Ok((key, _, found)) => ((key.into(), Kind::Row), Candidate::Agreed(found)),
@@ -294,7 +307,8 @@ mod tests {
         }
     }
 
-    /// Disk 2 has missed the deletion of a key, and folds another key behind it, which disk 1 has missed.
+    /// Disk 2 has missed the deletion of `p/a`, so it reports the prefix `p/` with that key as proof. The prefix also covers
+    /// another key, which disk 1 has missed.
     #[test]
     fn a_prefix_counts_though_others_are_a_majority_in_its_shard() {
         let (own, other) = (shard("p/a"), Shard(1 - shard("p/a").0));

@@ -22,14 +22,14 @@ pub(super) struct NodePage {
 
 /// A page that was merged but not yet resolved.
 pub(super) struct MergedPage {
-    /// In byte order, all below `up_to`. A key and a common prefix may have the same name (a folder's marker), so each gets its
-    /// own entry.
+    /// The names in byte order, all below `up_to`. A key and a common prefix may have the same name, such as the folder marker
+    /// `a/`, and then each gets its own entry.
     pub(super) names: Vec<(Name, Candidate)>,
     pub(super) up_to: UpTo,
 }
 
 impl MergedPage {
-    /// Counts the keys that some replicas have omitted and the others have sent with nothing to show.
+    /// Counts the keys that only some of the replicas have sent, and that have nothing to list on any of them.
     pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
         let lone = self.names.iter().filter(|((name, _), candidate)| {
             let Candidate::Row(rows) = candidate else {
@@ -57,12 +57,14 @@ pub(super) enum Kind {
     reason = "nearly all are of the largest one"
 )]
 pub(super) enum Candidate {
-    /// What a majority agrees on.
+    /// A row that a majority agrees on. `None` if it has nothing to list.
     Agreed(Option<LiveRow>),
     /// A common prefix, with a live key under it that a majority agrees on.
     Live,
+    /// A row that still has to be resolved, with each replica's ballot and value.
     Row(Vec<(Replica, Ballot, Option<LiveRow>)>),
-    /// Witnesses, and the nodes that showed them.
+    /// A common prefix that still has to be checked. Each element is a witness (a key under the prefix that a node holds as
+    /// live), its ballot, and the index of that node's page.
     Prefix(Vec<(ObjectKey, Ballot, usize)>),
 }
 
@@ -133,13 +135,14 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
         .min_by(compare_bounds)
         .unwrap_or(Some(Vec::new()));
     let is_within = |name: &[u8]| up_to.as_deref().is_none_or(|bound| name < bound);
+
     let mut names: BTreeMap<Name, Candidate> = BTreeMap::new();
     for (index, page) in pages.iter_mut().enumerate() {
         for entry in std::mem::take(&mut page.entries) {
             let (key, accepted, found) = match found_in(entry) {
                 Ok(row) => row,
                 Err((prefix, witness, accepted)) => {
-                    // A witness past the bound proves nothing: the others have not examined that far.
+                    // A witness past the bound proves nothing, because the other replicas have not examined that far.
                     if !is_within(witness.as_bytes()) || !prefix.starts_with(&query.prefix) {
                         continue;
                     }
@@ -152,6 +155,7 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
                     continue;
                 }
             };
+
             let shard = placement::shard_of(key.as_bytes(), bucket.shard_count);
             let Some(replica) = page.replicas.get(&shard) else {
                 continue;
@@ -167,6 +171,7 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
             }
         }
     }
+
     MergedPage {
         names: names.into_iter().collect(),
         up_to,
@@ -184,7 +189,7 @@ pub(super) fn resume(bound: &[u8], last: Option<&Listed>, query: &ListQuery) -> 
     position_at(bound)
 }
 
-/// The position whose first key may be `bound` itself.
+/// Returns the position from which a listing continues at `bound`, inclusive.
 fn position_at(bound: &[u8]) -> After {
     if let Some((0, key)) = bound.split_last()
         && let Ok(key) = std::str::from_utf8(key)
@@ -211,7 +216,7 @@ fn position_at(bound: &[u8]) -> After {
     }
 }
 
-/// The exclusive bound below which everything was examined.
+/// Converts the position up to which a node has examined its rows into an exclusive bound.
 pub(super) fn bound_behind(examined_to: Option<After>) -> UpTo {
     match examined_to {
         None => None,

@@ -5,20 +5,20 @@ use ringfort_wire::message::{ListRequest, ShardClaim};
 /// How many entries one round of a listing asks for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageSize {
-    /// From all shards together.
+    /// The number of entries wanted from all shards together.
     total: usize,
-    /// From each request, however few shards it covers.
+    /// The fewest entries that a request asks for, however few shards it covers.
     each_min: usize,
 }
 
 impl PageSize {
-    /// The first round, which expects the hash to have spread the entries over the shards.
+    /// Returns the size for a listing's first round, which assumes that the entries are spread evenly over the shards.
     pub(super) const fn new(total: usize) -> Self {
         Self { total, each_min: 0 }
     }
 
-    /// A further round, after `found` entries. The rest may all be in one shard, like a key's versions, or each be in every shard,
-    /// like large folders.
+    /// Returns the size for a further round, after `found` entries. Each request now asks for all the missing entries, because
+    /// they may not be spread evenly: a key's versions all lie in one shard, and a large folder appears in every shard.
     pub(super) const fn after(self, found: usize) -> Self {
         Self {
             each_min: self.total.saturating_sub(found),
@@ -26,7 +26,7 @@ impl PageSize {
         }
     }
 
-    /// The request for some of the shards.
+    /// Builds the request for the shards in `claims`, with their share of the page as its limit.
     pub(super) fn request(self, list: &ListRequest, claims: &[ShardClaim]) -> ListRequest {
         let limit = self.limit(claims.len(), list.shard_count);
         ListRequest {
@@ -36,7 +36,7 @@ impl PageSize {
         }
     }
 
-    /// The shards' share, plus three standard deviations.
+    /// Returns how many entries to ask of `shards` of the bucket's shards: their expected share, plus three standard deviations.
     fn limit(self, shards: usize, shard_count: u16) -> usize {
         let all = usize::from(shard_count.max(1));
         let mean = self.total.saturating_mul(shards).div_ceil(all);
@@ -55,7 +55,7 @@ mod tests {
         let size = PageSize::new(1_001);
         assert_eq!([1, 4, 16].map(|it| size.limit(it, 16)), [87, 293, 1_001]);
         assert_eq!(size.after(87).limit(1, 16), 914);
-        // Rows that turn out not to count must not be fetched one by one.
+        // Even for one missing entry, ask for a full share. Otherwise rows that are not listed would be fetched one by one.
         assert_eq!(size.after(1_000).limit(1, 16), 87);
         assert_eq!(PageSize::new(2).limit(1, 256), 2);
         assert!(PageSize::new(usize::MAX).limit(1, 1) > 0);

@@ -10,11 +10,11 @@ use ringfort_wire::message::ShardClaim;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What is asked of one or more disks of a node. In a [`Plan`], it has at most one replica of each shard.
+/// A request to one or more disks of a node. In a [`Plan`], a request covers at most one replica of each shard.
 #[derive(Clone, Debug)]
 pub(super) struct NodeRequest {
     pub(super) node: NodeId,
-    /// It is slow, or failed to answer or to list a moment ago.
+    /// Whether to use this disk only as a last resort, because it is slow, or has recently failed to answer or to list.
     pub(super) is_last: bool,
     pub(super) claims: Vec<ShardClaim>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Plan {
 type Rules<'a> = BTreeMap<Shard, &'a QuorumRule>;
 
 impl Coordinator {
-    /// `None`: some shard has no majority.
+    /// Chooses the disks that send their rows, and those that compare them. Returns `None` if some shard has no majority.
     pub(super) fn plan_listing(&self, shards: &[(Shard, Place)]) -> Option<Plan> {
         let rules = shards.iter().map(|(shard, place)| (*shard, &place.rule));
         let rules: Rules<'_> = rules.collect();
@@ -50,6 +50,7 @@ impl Coordinator {
                 }
             })
             .collect();
+
         // Vary which disk comes first.
         let count = u64::try_from(disks.len()).unwrap_or(1).max(1);
         let first = self.environment().random_below(count);
@@ -61,7 +62,8 @@ impl Coordinator {
     }
 }
 
-/// Merges the requests to the healthy disks of each node. The disks with the most shards come first, so that few are read.
+/// Merges the requests to the healthy disks of each node. The disks with the most shards come first, so that the plan uses few
+/// disks.
 fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     disks.sort_by_key(|disk| Reverse(disk.claims.len()));
     let mut nodes: Vec<NodeRequest> = Vec::new();
@@ -80,7 +82,8 @@ fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     nodes
 }
 
-/// Whether a replica has just joined and so may lack most rows. It is asked only if there is no majority without new replicas.
+/// Whether to leave a replica out because it has just joined, and so may lack most rows. It is left out only if the older
+/// replicas form a majority.
 fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     let Some(rule) = rules.get(&claim.shard).filter(|rule| rule.is_joint()) else {
         return false;
@@ -89,7 +92,7 @@ fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     newcomers.contains(&claim.to) && rule.holds(|replica| !newcomers.contains(&replica))
 }
 
-/// Makes as few requests as possible. `None`: some shard has no majority.
+/// Covers a majority of each shard with as few requests as possible. Returns `None` if some shard has no majority.
 fn plan(rules: &Rules<'_>, disks: &[NodeRequest]) -> Option<Plan> {
     let mut asked: BTreeMap<Shard, Vec<Replica>> = BTreeMap::new();
     let show = choose(disks, &mut asked, |_, asked| asked.is_empty());
@@ -109,7 +112,8 @@ fn of_shard(asked: &BTreeMap<Shard, Vec<Replica>>, shard: Shard) -> &[Replica] {
     asked.get(&shard).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Picks requests, the most useful first, until no more are needed. Their claims are in the order of the shards.
+/// Picks from `offers` until `is_wanted` wants no more replicas, and adds the picked replicas to `asked`. Prefers healthy disks,
+/// and then the offer with the most shards. Each offer's claims must be sorted by shard.
 fn choose(
     offers: &[NodeRequest],
     asked: &mut BTreeMap<Shard, Vec<Replica>>,
@@ -119,7 +123,7 @@ fn choose(
         |offer: &NodeRequest| offer.claims.chunk_by(|a, b| a.shard == b.shard).count();
     let (mut offers, mut chosen) = (offers.to_vec(), Vec::<NodeRequest>::new());
     loop {
-        // Only the shards of the last pick have changed.
+        // Only the shards of the last pick need checking again.
         let is_unchanged = |shard| {
             chosen.last().is_some_and(|last| {
                 last.claims
@@ -133,6 +137,7 @@ fn choose(
                 .retain(|it| is_unchanged(it.shard) || is_wanted(it, of_shard(asked, it.shard)));
             !offer.claims.is_empty()
         });
+
         let best = offers
             .iter()
             .min_by_key(|it| (it.is_last, Reverse(shard_count(it))));

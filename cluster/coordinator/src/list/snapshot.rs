@@ -1,7 +1,8 @@
 //! Reads and lists a bucket as a snapshot shows it: each key's newest version that precedes the snapshot.
 //!
-//! Both walk the listing of versions, and skip what cannot matter: the versions of one generation, the rest of a key whose version
-//! is found, and the rest of a folder that is shown already. Nodes fold no folders here, because their witness may be too new.
+//! Reads and listings both walk through the listing of versions, and skip what cannot matter: a generation's worth of versions
+//! that are too new, the rest of a key whose version is found, and the rest of a folder that is shown already. Nodes do not group
+//! keys into folders here, because the key that makes a folder appear may be newer than the snapshot.
 
 use crate::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListPage, ListQuery, Listed, ListedVersion,
@@ -17,23 +18,25 @@ use tokio::time::Instant;
 
 /// The fewest versions that are asked for at once.
 const VERSIONS_MIN: usize = 16;
-/// How many versions are asked for, for each that mattered in the page before. Reading past that many is cheaper than a request
-/// that skips them.
+/// How many versions the next page asks for, per version that mattered in the previous page. Reading past that many is cheaper
+/// than another request that skips them.
 const ASKED_PER_NEEDED: usize = 32;
 
-/// What a snapshot shows of the versions that have been listed so far. Pure.
+/// Filters a listing of versions down to those that a snapshot shows. No IO.
 struct Cut<'a> {
     snapshot: Generation,
     query: &'a VersionQuery,
     entries: Vec<ListedVersion>,
     /// The last key whose version was found, even if that is a delete marker.
     found: Option<String>,
-    /// Where the run of the last version begins, if that version was too new.
+    /// The key of the last version that was too new for the snapshot, and the id of the key's first version in that generation.
+    /// All versions down to that id are too new as well, and can be skipped.
     run_start: Option<(String, Ballot)>,
 }
 
 impl Cut<'_> {
-    /// Returns whether the version had to be looked at.
+    /// Takes the next listed version, and adds it to the entries if the snapshot shows it. Returns `false` if the version could
+    /// have been skipped, because its key or folder was done already.
     fn take(&mut self, mut listed: ListedVersion) -> bool {
         let ListedVersion::Version(found) = &mut listed else {
             return false;
@@ -59,7 +62,7 @@ impl Cut<'_> {
         common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref())
     }
 
-    /// The position after this key or its folder, if nothing before that is left to show.
+    /// If this key or its folder is done already, returns the position after it.
     fn rest_of(&self, key: &str) -> Option<After> {
         match self.entries.last() {
             Some(ListedVersion::Prefix(folder)) if self.folder(key) == Some(folder.as_str()) => {
@@ -69,7 +72,7 @@ impl Cut<'_> {
         }
     }
 
-    /// Where to go on after a page that ended with this version.
+    /// Returns where the next page starts, after a page that ended with this version.
     fn resume(&self, key: &str, id: Option<Ballot>) -> AfterVersion {
         if let Some(after) = self.rest_of(key) {
             return AfterVersion::Key(after);
@@ -86,19 +89,20 @@ fn after_versions(key: &str) -> After {
     After::Prefix(format!("{key}\0"))
 }
 
-/// Why a walk has stopped.
+/// Why a walk through a snapshot's versions has stopped.
 enum End {
     Complete,
     Full,
-    /// At the deadline, having examined everything before this position.
+    /// The deadline has passed. Everything before this position was examined.
     Late(After),
 }
 
 impl Coordinator {
-    /// The id of the version that a snapshot shows of a key whose value is `state`. It may be a delete marker.
+    /// Returns the id of the version of `key` that a snapshot shows, which may be a delete marker. `state` is the key's current
+    /// value.
     ///
     /// # Errors
-    /// If the listing of its older versions fails.
+    /// If listing the key's older versions fails.
     #[boxed]
     pub async fn version_as_of(
         &self,
@@ -160,8 +164,8 @@ impl Coordinator {
         })
     }
 
-    /// As [`Coordinator::list_versions`], for the objects that a snapshot shows: one version of each key, and no delete markers.
-    /// Only the last page can be empty, however long that takes.
+    /// Like [`Coordinator::list_versions`], for the objects that a snapshot shows: one version of each key, and no delete
+    /// markers. There is no deadline, so only the last page can be empty.
     ///
     /// # Errors
     /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
@@ -205,6 +209,7 @@ impl Coordinator {
             delimiter: None,
             limit: query.limit.saturating_add(1),
         };
+
         loop {
             asked.limit = asked.limit.max(VERSIONS_MIN).min(self.scan_page());
             let page = self.list_versions(bucket.with_hidden(), &asked).await?;
@@ -218,8 +223,9 @@ impl Coordinator {
             let Some((key, id)) = page.next else {
                 return Ok((cut.entries, End::Complete));
             };
+
             asked.after = cut.resume(&key, id);
-            // Of a large folder, one key is enough.
+            // Size the next page by how much of this one mattered. For example, one key is enough to show a large folder.
             asked.limit = needed.saturating_mul(ASKED_PER_NEEDED);
             let examined = match &asked.after {
                 AfterVersion::Key(after) => after.clone(),

@@ -1,9 +1,12 @@
-//! Listing the versions of a bucket, or of one key: the newest of each key first, then its rows.
+//! Lists the versions of a bucket, or of one key. A key's register holds its newest version, and each older version has a row of
+//! its own, which sorts after the key.
 //!
-//! The key alone decides which rows count. A version is written to its row before the key moves on to the next version. Rows must
-//! therefore be read after their key; then a version that exists throughout is found in one or the other. A single answer from a
-//! node has this order. If a key has to be read separately, its rows are listed again. The page's other keys on which the
-//! replicas differ are read before that, so a replica that has missed many writes costs one more listing, not one for each.
+//! The key's value alone decides which rows count. A version is copied to its row before the key moves on to the next version. So
+//! if rows are read after their key, every version that exists throughout the listing is found in one place or the other.
+//!
+//! A single answer from a node is read in that order. If the replicas disagree on a key, it is read separately, and its rows must
+//! then be listed again. The page's other disputed keys are read first, so that a replica that has missed many writes costs only
+//! one more listing.
 
 use super::super::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListQuery, ListedVersion, ReadError,
@@ -26,12 +29,12 @@ use tokio::time::Instant;
 struct Page<'a> {
     query: &'a VersionQuery,
     sees_hidden: bool,
-    /// The key whose rows come next, and what it says of them.
+    /// The key whose older versions come next, and its summary, which says which of their rows count.
     key: Option<(ObjectKey, VersionsSummary)>,
-    /// The newest version of that key, while hidden ones above it come first, and the name of its row.
+    /// The key's current version, held back while hidden versions with newer ids are listed, and the row name at which it is due.
     deferred: Option<(ObjectKey, ListedVersion)>,
     entries: Vec<ListedVersion>,
-    /// Keys that were read before the latest listing of their rows.
+    /// The values of keys that were read separately because their replicas disagreed. Their rows have been listed again since.
     read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
 }
 
@@ -65,6 +68,7 @@ impl Coordinator {
                 page.skip_removed(After::Key(key.row_of(*id).into()))
             }
         };
+
         loop {
             let asked = ListQuery {
                 prefix: query.prefix.clone(),
@@ -81,10 +85,12 @@ impl Coordinator {
             if again.is_none() {
                 page.reach(up_to.as_deref());
             }
+
             let is_truncated = page.entries.len() >= wanted;
             if is_truncated || (again.is_none() && up_to.is_none()) {
                 return Ok(page.finish(is_truncated));
             }
+
             after = match (again, up_to) {
                 (Some(again), _) => again,
                 (None, Some(bound)) => {
@@ -101,6 +107,8 @@ impl Coordinator {
             if Instant::now() < deadline {
                 continue;
             }
+
+            // Out of time. Return a truncated page, provided that there is a position to continue from.
             if !page.entries.is_empty() {
                 return Ok(page.finish(true));
             }
@@ -114,7 +122,8 @@ impl Coordinator {
         }
     }
 
-    /// Resolves the merged names in order. Returns a position if the rest must be requested again from there.
+    /// Resolves the merged names in order, and adds them to `page`. Returns a position if the rest must be listed again from
+    /// there.
     async fn take_in(
         &self,
         (bucket, deadline): (BucketRef, Instant),
@@ -130,6 +139,7 @@ impl Coordinator {
             if page.entries.len() > page.query.limit {
                 return Ok(None);
             }
+
             let rows = match candidate {
                 Candidate::Agreed(found) => Ok(found),
                 Candidate::Row(rows) => Err(rows),
@@ -146,12 +156,14 @@ impl Coordinator {
                     continue;
                 }
             };
+
             let Some((row, shard, place)) = locate(bucket, view, &name) else {
                 continue;
             };
             if row.split().1.is_some_and(|id| !page.counts(&row, id)) {
                 continue;
             }
+
             let is_key = row.split().1.is_none();
             let is_shown = |found: &Option<LiveRow>| {
                 found
@@ -161,11 +173,13 @@ impl Coordinator {
             let found = match rows {
                 Ok(found) => Some(found),
                 Err(rows) => {
-                    // The majority that lacks a row can include a replica that answered before the key had its present value.
+                    // Do not trust a majority that lacks a version's row if another replica has it. One of that majority may have
+                    // answered just before the version moved from the key to the row.
                     let may_be_new = !is_key && rows.iter().any(|(.., found)| is_shown(found));
                     agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
                 }
             };
+
             let found = found.or_else(|| page.read_ahead.remove(&row));
             let is_read = found.is_none();
             let found = match found {
@@ -173,6 +187,8 @@ impl Coordinator {
                 None => self.read_found(bucket, asked.what, row.clone()).await?,
             };
             page.take(row, found.unwrap_or_default());
+
+            // A key that was read separately is newer than the listed rows, so they must be listed again.
             if is_key && is_read {
                 let room = page.query.limit.saturating_sub(page.entries.len());
                 let rest = names.by_ref().take(room.saturating_add(1));
@@ -217,7 +233,7 @@ fn disputed_keys(
     disputed.collect()
 }
 
-/// The key or row that a position follows.
+/// Returns the key or version row that a position comes directly after, if it names one.
 fn row_at(after: &After) -> Option<ObjectKey> {
     match after {
         After::Key(name) => ObjectKey::parse_row(name),
@@ -238,19 +254,20 @@ impl Page<'_> {
         }
     }
 
-    /// Shows the deferred version if its place is before this name. `None` is the end.
+    /// Advances to `name`, and adds the deferred version to the page if it sorts at or before that name. `None` stands for the
+    /// end of the listing.
     fn reach(&mut self, name: Option<&[u8]>) {
         let due = (self.deferred).take_if(|(row, _)| name.is_none_or(|it| row.as_bytes() <= it));
         self.entries.extend(due.map(|(_, entry)| entry));
     }
 
-    /// The newest hidden version of the key, if the page shows it.
+    /// Returns the id of the current key's newest hidden version, if this listing includes hidden versions.
     fn highest_hidden(&self) -> Option<Ballot> {
         let (_, at) = self.key.as_ref().filter(|_| self.sees_hidden)?;
         at.hidden.ids().max()
     }
 
-    /// Moves a position past the rows that are newer than every version of their key: none of them counts.
+    /// Moves a position past the rows that are newer than every version of their key. Such rows hold no existing version.
     fn skip_removed(&self, after: After) -> After {
         let Some((row, (own, at))) = row_at(&after).zip(self.key.as_ref()) else {
             return after;
@@ -286,7 +303,8 @@ impl Page<'_> {
         })
     }
 
-    /// Shows the newest version of a key, or an older one.
+    /// Adds the version in `row` to the page. If `row` is a key itself, that is its newest version, and the key becomes the
+    /// current one.
     fn take(&mut self, row: ObjectKey, mut found: LiveRow) {
         let (key, older) = row.split();
         let (newest, stamp) = (found.summary.versions.newest, found.summary.stamp);
@@ -299,6 +317,7 @@ impl Page<'_> {
         let Some(version) = newest else {
             return;
         };
+
         let amended = older.and_then(|id| self.key.as_ref()?.1.overrides.amendment(id));
         let object = match amended {
             Some(amended) => amended.object.clone().zip(Some(amended.owner)),
@@ -313,6 +332,7 @@ impl Page<'_> {
             object,
             stamp: hidden.unwrap_or(older.map_or(stamp.current(), |_| stamp)),
         });
+
         match (folded, &self.key) {
             (Some(prefix), _) => self.push_prefix(prefix),
             (None, Some((own, _)))
@@ -324,7 +344,7 @@ impl Page<'_> {
         }
     }
 
-    /// A prefix may be shown by its witness and by rows under it.
+    /// Adds a common prefix, unless it is the last entry already. Both a node's answer and a row under the prefix can yield it.
     fn push_prefix(&mut self, prefix: String) {
         let entry = ListedVersion::Prefix(prefix);
         if self.entries.last() != Some(&entry) {

@@ -1,6 +1,7 @@
 //! Computes the MD5 of a process's long uploads on other threads, several uploads at once.
 //!
-//! An upload hands over its bytes and goes on. It waits only for a thread that is hashing, never for another client or a timer.
+//! An upload hands over its bytes and continues. If it has to wait, it waits only for hashing, never for another client or a
+//! timer.
 
 mod schedule;
 #[cfg(test)]
@@ -29,14 +30,14 @@ pub struct PooledMd5 {
 }
 
 impl Md5Pool {
-    /// A pool whose uploads together keep about `shared_bytes` that are not hashed yet.
+    /// Creates a pool in which all uploads together may have about `shared_bytes` waiting to be hashed.
     pub(super) fn new(shared_bytes: usize) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Schedule::new(shared_bytes))))
     }
 
-    /// Continues `md5` in the pool.
+    /// Adds an upload to the pool. `md5` is the hash state of its bytes so far.
     pub(super) fn join(self: &Arc<Self>, md5: Md5, memory: Reservation) -> PooledMd5 {
-        // A stream is fastest alone, so streams share threads only once half of the cores are hashing.
+        // A stream is hashed fastest on a thread of its own, so streams share threads only once half of the cores are hashing.
         let spread = Handle::current().metrics().num_workers() / 2;
         PooledMd5 {
             id: self.change(|schedule| schedule.open(md5, spread)),
@@ -59,7 +60,7 @@ impl Md5Pool {
         changed
     }
 
-    /// Hashes until too little is waiting. Streams join and leave between batches.
+    /// Hashes batches on this thread until too few bytes are waiting. Streams join and leave between batches.
     fn work(self: &Arc<Self>) {
         let mut batch = Vec::new();
         loop {
@@ -73,7 +74,8 @@ impl Md5Pool {
                 .map(|lane| (&mut lane.md5, &lane.bytes[..]));
             let hash = AssertUnwindSafe(|| update_together(&mut Vec::from_iter(lanes)));
             if catch_unwind(hash).is_err() {
-                // The thread must go on for the others. These uploads fail, because their hashes lack bytes.
+                // Keep the thread alive for the other uploads. The uploads in this batch will fail, because their reset hashes
+                // cover too few bytes.
                 batch.iter_mut().for_each(|lane| lane.md5 = Md5::default());
             }
         }
@@ -81,13 +83,13 @@ impl Md5Pool {
 }
 
 impl PooledMd5 {
-    /// Appends bytes, and waits while too many of them are not hashed.
+    /// Appends bytes to the hash, and waits while too many are still unhashed.
     pub async fn update(&self, pieces: &[Bytes]) {
         self.pool.change(|schedule| schedule.push(self.id, pieces));
         self.until_ready().await;
     }
 
-    /// The hash of all bytes. `None` would be a bug.
+    /// Waits until all bytes are hashed, and returns the hash state. Returns `None` only if the pool has a bug.
     pub async fn finish(self) -> Option<Md5> {
         self.pool.change(|schedule| schedule.end(self.id));
         self.until_ready().await;

@@ -1,8 +1,9 @@
-//! Decides which streams are hashed together, and when. Pure.
+//! Decides which uploads (*streams*) are hashed together, and when. No IO.
 //!
-//! Uploads arrive in bursts that rarely coincide, so hashing bytes as they come would leave each stream alone. Bytes therefore stay in
-//! their stream's *backlog* until enough streams have some to fill a thread, or until their stream is *due*: it has ended, or has used
-//! half of its memory. A stream that has a thread to itself is always enough.
+//! One thread can hash several streams at once. But uploads arrive in bursts that rarely coincide, so hashing bytes as they
+//! arrive would seldom combine streams. Bytes therefore wait in their stream's *backlog* until enough streams have a backlog to
+//! fill a thread, or until the stream is *due*: it has ended, or has used half of its memory. While each stream can have a thread
+//! to itself, none waits for another.
 
 use bytes::{Bytes, BytesMut};
 use ringfort_md5::{LANES, Md5};
@@ -10,24 +11,25 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// Two chunks, which is a typical burst. A longer backlog would delay the end of an upload.
+/// The most unhashed bytes of one stream. This is two chunks, a typical burst. More would delay the end of an upload.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The least work for which a thread is woken.
+/// The fewest waiting bytes for which a thread is started.
 const WAKE_BYTES: usize = 256 << 10;
-/// The most of one stream in a batch. A stream that becomes due waits no longer than a batch takes.
+/// The most bytes of one stream in a batch. This bounds how long an urgent stream waits for the current batch to end.
 const BATCH_BYTES: usize = 64 << 10;
-/// Shorter pieces are joined, or their stream would shorten the batches of all others.
+/// Pieces shorter than this are joined. A batch takes equally many bytes from each stream, so one short piece would shorten it
+/// for all.
 const SHORT_BYTES: usize = 4 << 10;
-/// A piece keeps a whole buffer of its connection alive, however short it is.
+/// The extra memory that is counted for each piece. However short a piece is, it keeps a whole buffer of its connection alive.
 const PIECE_OVERHEAD_BYTES: usize = 8 << 10;
 
 pub(super) type StreamId = u64;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// For the backlogs of all streams.
+    /// The memory for the unhashed bytes of all streams together.
     shared_bytes: usize,
-    /// Over how many threads streams are spread. More start only if their lanes are full.
+    /// The number of threads over which streams are spread. More threads start only if these cannot take any more streams.
     spread: usize,
     streams: BTreeMap<StreamId, Stream>,
     next_id: StreamId,
@@ -45,7 +47,7 @@ pub(super) struct Lane {
 
 #[derive(Default)]
 struct Stream {
-    /// `None` while it is in a batch.
+    /// The hash state. `None` while a thread is hashing this stream.
     md5: Option<Md5>,
     pieces: VecDeque<Bytes>,
     bytes: usize,
@@ -84,12 +86,13 @@ impl Schedule {
         }
     }
 
-    /// Forgets a stream. Returns its hash, unless a thread has it.
+    /// Removes a stream, and returns its hash state. Returns `None` if a thread is hashing the stream.
     pub(super) fn close(&mut self, id: StreamId) -> Option<Md5> {
         self.streams.remove(&id)?.md5
     }
 
-    /// Whether a stream has room for more or, after its end, is completely hashed. If not, [`Self::exchange`] returns the waker later.
+    /// Polls whether a stream has room for more bytes or, if it has ended, is completely hashed. If not, stores the waker, which
+    /// [`Self::exchange`] returns later.
     pub(super) fn poll_ready(&mut self, id: StreamId, waker: &Waker) -> Poll<()> {
         let backlog_max = self.backlog_max();
         match self.streams.get_mut(&id) {
@@ -111,10 +114,11 @@ impl Schedule {
         is_needed
     }
 
-    /// Takes back a thread's batch, which is empty at first, and gives it the next. Returns whom to wake.
+    /// Takes back the batch that a thread has hashed, and refills `batch` with the next. A new thread passes an empty batch.
+    /// Returns the wakers of the uploads that can continue.
     pub(super) fn exchange(&mut self, batch: &mut Vec<Lane>) -> Vec<Waker> {
         self.is_thread_starting &= !batch.is_empty();
-        // Waking an upload for each batch would cost more than the batch.
+        // Wake an upload only once a quarter of its backlog is free. Waking it after each batch would cost more than the hashing.
         let wake_below = self.backlog_max() - self.backlog_max() / 4;
         let mut woken = Vec::new();
         for Lane { id, md5, .. } in batch.drain(..) {
@@ -122,7 +126,7 @@ impl Schedule {
                 stream.md5 = Some(md5);
             }
         }
-        // All streams, because their shares grow when one closes.
+        // Check all streams, not only the batch's: each one's share of the memory grows when another closes.
         for stream in self.streams.values_mut() {
             if stream.is_ready(wake_below) {
                 woken.extend(stream.waiting.take());
@@ -147,7 +151,8 @@ impl Schedule {
         batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id, len)));
     }
 
-    /// Whether a stream is due, or enough have a backlog. Starting takes `margin` more than going on.
+    /// Whether to hash now: some stream has ended or used half of its memory, or enough streams have bytes to fill a thread.
+    /// `margin` raises the thresholds, so that starting a thread takes more bytes than keeping one running.
     fn is_worth_hashing(&self, margin: usize) -> bool {
         let due_from = self.backlog_max() / 2 + margin;
         let streams = || self.streams.values().filter(|it| it.has_work());
@@ -163,7 +168,7 @@ impl Schedule {
             .clamp(1, LANES)
     }
 
-    /// As many as the streams with a backlog can fill.
+    /// Returns how many threads the streams with unhashed bytes can keep busy.
     fn threads_max(&self) -> usize {
         let is_busy = |it: &&Stream| it.md5.is_none() || it.has_work();
         self.streams
@@ -179,7 +184,7 @@ impl Schedule {
 }
 
 impl Stream {
-    /// The memory that waits to be hashed.
+    /// Returns the memory that the stream's unhashed pieces occupy.
     fn backlog(&self) -> usize {
         self.bytes + self.pieces.len() * PIECE_OVERHEAD_BYTES
     }
@@ -195,7 +200,7 @@ impl Stream {
         }
     }
 
-    /// Makes its first piece at least [`SHORT_BYTES`] long, if it has so many.
+    /// Joins the stream's first pieces until the first is [`SHORT_BYTES`] long, or no more are left.
     fn join_short_pieces(&mut self) {
         if self.pieces.len() < 2 || self.pieces[0].len() >= SHORT_BYTES {
             return;
@@ -210,7 +215,7 @@ impl Stream {
         self.pieces.push_front(joined.freeze());
     }
 
-    /// Its next `len` bytes, which must be in one piece.
+    /// Takes the stream's hash state and its next `len` bytes for a batch. The first piece must be at least that long.
     fn take(&mut self, id: StreamId, len: usize) -> Option<Lane> {
         let bytes = self.pieces.front_mut()?.split_to(len);
         self.pieces.pop_front_if(|rest| rest.is_empty());

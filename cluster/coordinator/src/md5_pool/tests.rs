@@ -103,7 +103,7 @@ async fn uploads_that_come_and_go_get_their_own_digests() {
                 alone.update(&bytes);
                 pooled.update(&[bytes]).await;
             }
-            // The others are abandoned, perhaps while a thread has them.
+            // Every fourth upload is abandoned instead, perhaps while a thread is hashing it.
             if number % 4 != 3 {
                 assert_eq!(pooled.finish().await.unwrap().finish(), alone.finish());
             }

@@ -1,7 +1,8 @@
 //! Finds the versions of a key that own given chunks.
 //!
-//! An owner that is not found loses its chunks, so only a listing of all versions may conclude that. Timestamps and earlier
-//! searches only suggest where to look first: after a clock was corrected, a version can be older than its operation's birth.
+//! The chunks of an owner that is not found get deleted, so only a listing of all versions may conclude that an owner is absent.
+//! Timestamps and earlier searches only suggest where to look first: after a clock was corrected, a version's id can be older
+//! than the start of the operation that wrote it.
 
 use crate::{BucketRef, Coordinator, FoundVersion, ReadError};
 use parking_lot::Mutex;
@@ -17,8 +18,8 @@ const SOON_MS: u64 = 60_000;
 /// How many owners the cache holds, in about 20 MB.
 const CACHED_MAX: usize = 400_000;
 
-/// The versions that earlier searches passed, by their owner's id. Without it, each chunk of a key would cost a listing of the
-/// key. An entry may be outdated, and a missing one proves nothing.
+/// Maps a body's owner to the version in which an earlier search saw it. Without this cache, each chunk would cost a listing of
+/// its key's versions. An entry may be outdated, and a missing entry proves nothing.
 #[derive(Default)]
 pub(crate) struct VersionCache(Mutex<HashMap<[u8; 16], Ballot>>);
 
@@ -68,7 +69,8 @@ impl Coordinator {
         }
     }
 
-    /// The version of each of these owners. One that is left out has no version that existed throughout the call.
+    /// Finds the version that each of `owners` belongs to. If an owner is missing from the result, it has no version that existed
+    /// throughout the call.
     pub(super) async fn versions_of(
         &self,
         bucket: BucketRef,
@@ -83,6 +85,7 @@ impl Coordinator {
             let page = self.older_versions(bucket, key, likely, limit).await?;
             self.match_owners(&page, owners, &mut found);
         }
+
         let mut from = Ballot::last_at(Timestamp::MAX);
         while found.len() < owners.len() {
             let page = self.older_versions(bucket, key, from, limit).await?;

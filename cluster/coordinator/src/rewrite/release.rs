@@ -1,4 +1,4 @@
-//! Gives up the body that a swap has replaced, once no replica refers to it.
+//! Releases the body that a swap has replaced (a *retired* body) for deletion, once no replica refers to it.
 //!
 //! A majority is not enough. After `unsafe-recover`, a replica that had missed the swap would refer to the old chunks, and garbage
 //! collection would delete the new ones.
@@ -15,15 +15,16 @@ use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::time::Duration;
 
-/// A write returns before its slowest replica has it. These are the pauses before that replica is asked again, in milliseconds.
+/// The pauses, in milliseconds, between checks that a write has reached all replicas. A write returns before its slowest replica
+/// has it.
 const PAUSES_MS: [u64; 4] = [2, 10, 50, 250];
 
 /// What one replica holds of a register: the accepted ballot, and the owners of the object in that value.
 type ReplicaValue = (Ballot, Vec<BodyOwner>);
 
 impl Coordinator {
-    /// Releases the retired bodies of a key that no replica refers to, and returns their owners. Their chunks are orphans from then
-    /// on, and the caller may delete them. The other bodies wait for a later call.
+    /// Releases those of a key's retired (swapped-out) bodies that no replica refers to any more, and returns their owners. The
+    /// caller may then delete their chunks. Other retired bodies wait for a later call.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -35,17 +36,19 @@ impl Coordinator {
     ) -> Result<Vec<BodyOwner>, WriteError> {
         let read = self.read::<KeyState>(bucket, key, false).await?;
         let retired = read.state.unwrap_or_default().rewrites().retired;
-        // Every value that is accepted above a chosen one descends from it.
+        // A replica at this ballot or above has the swap, because every later value derives from the chosen one.
         let holds_swap = |(accepted, _): &ReplicaValue| *accepted >= read.ballot;
         if retired.is_empty() || !self.await_all_replicas(bucket, key, &holds_swap).await {
             return Ok(Vec::new());
         }
+
         let mut released = Vec::new();
         for body in retired {
             if Box::pin(self.clear_row(bucket, key, body)).await? {
                 released.push(body.owner);
             }
         }
+
         let release = |rewrites: &mut Rewrites, _| {
             let before = rewrites.retired.len();
             rewrites.retired.retain(|it| !released.contains(&it.owner));
@@ -57,8 +60,8 @@ impl Coordinator {
         Ok(released)
     }
 
-    /// Rewrites the version's row if it has the old body on any replica. Even the newest version can have a row, which a promotion
-    /// or a failed write has left. Returns whether the old body is gone from all of them.
+    /// Writes the version's row again if it still refers to the old body on any replica. Returns whether all replicas are now
+    /// clear of that body. Even the newest version can have a row: from a failed write, or from before it became current again.
     async fn clear_row(
         &self,
         bucket: BucketRef,
@@ -98,7 +101,8 @@ impl Coordinator {
         false
     }
 
-    /// `None` unless all members answer in one epoch, and the partition is not moving: a new member may be copying an older value.
+    /// Reads a row from every replica. Returns `None` unless all answer under the same layout. Also returns `None` while the
+    /// partition moves, because a new member may be copying an older value.
     async fn read_all_replicas(
         &self,
         bucket: BucketRef,
@@ -113,6 +117,7 @@ impl Coordinator {
         {
             return None;
         }
+
         let mut answers = self.fan_out(Lane::Repair, &recipients, |to| {
             let request = place.read_request(to, bucket, row, false);
             (request, Bytes::new())

@@ -16,9 +16,9 @@ use ringfort_wire::task::boxed;
 /// What moving a body would change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relocation {
-    /// How it is stored: `inline`, `3 replicas` or `4+2`.
+    /// How the body is stored now, for example `inline`, `3 replicas` or `4+2`.
     pub from: String,
-    /// How it would be stored.
+    /// How the body would be stored after the move.
     pub to: String,
     /// The body's bytes on all disks before the move.
     pub disk_bytes_before: u64,
@@ -27,7 +27,8 @@ pub struct Relocation {
 }
 
 impl Coordinator {
-    /// `None` if a version's body is where its storage class keeps new ones, or in a tier. Chunks never move back into a row.
+    /// Describes the move that would put a version's body where its storage class keeps new bodies. Returns `None` if the body is
+    /// there already, or in a tier. A body in chunks never becomes inline again.
     ///
     /// # Errors
     /// If the cluster has not formed, or the chunk list cannot be read.
@@ -54,6 +55,7 @@ impl Coordinator {
                 [0; 16],
             )
         };
+
         if head.body.is_inline() {
             let inline_max = if self.has_own_home(class) {
                 0
@@ -68,6 +70,7 @@ impl Coordinator {
                 disk_bytes_after: disk_bytes(&layout, new_id(len), len),
             }));
         }
+
         let (chunks, home) = (
             self.data_chunks(&head.body, head.size).await?,
             layout.home_for(class),
@@ -90,7 +93,8 @@ impl Coordinator {
     }
 }
 
-/// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest. The chunk has no id yet.
+/// Converts a sealed inline body into a chunk without decrypting it. Both forms have the same frames; only the salt moves, into
+/// the chunk's digest. The caller must give the chunk an id.
 ///
 /// # Errors
 /// If the body is empty, or not as long as its head says.

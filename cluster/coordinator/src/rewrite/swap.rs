@@ -1,4 +1,4 @@
-//! Decides a swap on the value that its proposal has found. Pure.
+//! Checks whether a version's body may still be swapped, and applies the swap to the key's value. No IO.
 
 use crate::{Missing, VersionEdit};
 use bytes::Bytes;
@@ -15,25 +15,27 @@ const STORAGE_TAGS: [ExtensionTag; 3] = [
     PART_DIGESTS_TAG,
 ];
 
-/// Another way to store a version. It either keeps the owner and all stored bytes, or has a new owner and none of the old chunks.
+/// A change to how a version is stored. The new head either keeps the old owner and all its stored bytes, or has a new owner and
+/// none of the old chunks.
 #[derive(Debug)]
 pub struct BodySwap<'a> {
     /// The version as the rewrite has read it.
     pub old: &'a ObjectHead,
-    /// Its replacement. Only the storage half counts: tags and locks may have changed meanwhile.
+    /// The new head. Only its fields about storage are used, because tags and locks may have changed meanwhile.
     pub new: &'a ObjectHead,
-    /// The inline body that comes with a new owner. Only the newest version can get one.
+    /// The new inline body, if the swap replaces the stored bytes. Only a key's newest version can get one.
     pub inline: Bytes,
     /// Set if `new` has another storage class.
     pub class_change: Option<ClassChange>,
 }
 
-/// What a lifecycle transition relies on, beside the version's class and tags. The swap checks it all again.
+/// The conditions under which a lifecycle rule changes a version's storage class. The swap checks them again, and also that the
+/// version's class and tags are unchanged.
 #[derive(Clone, Copy, Debug)]
 pub struct ClassChange {
     /// The replicas' clocks must have reached this time.
     pub due_ms: u64,
-    /// Whether the version is its key's newest.
+    /// Whether the version was its key's newest when the rule was evaluated.
     pub is_current: bool,
 }
 
@@ -44,7 +46,7 @@ pub enum SwapOutcome {
     Swapped,
     /// The version is gone or stored differently, or the rewrite has ended. Read the version again.
     Outdated,
-    /// Too many old bodies of this key still wait for a replica.
+    /// Too many of this key's replaced bodies still wait to be released, because some replica may refer to them.
     Backlogged,
 }
 
@@ -53,7 +55,8 @@ impl BodySwap<'_> {
         self.new.owner == self.old.owner
     }
 
-    /// A chunk names its owner for life, so a version that mixed two owners' chunks would lose some to garbage collection.
+    /// Checks that the swap either keeps all chunks and their owner, or replaces them all. A chunk's owner never changes, so a
+    /// version that mixed two owners' chunks would lose some to garbage collection.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let ids = |head: &ObjectHead| -> HashSet<_> {
             head.body.named_chunks().map(|it| it.id).collect()
@@ -66,6 +69,7 @@ impl BodySwap<'_> {
         if !is_valid {
             return Err("a rewrite must replace all chunks, or keep all with their owner");
         }
+
         let (old, new) = (self.old.tiered(), self.new.tiered());
         let is_valid = if self.keeps_bytes() {
             old == new
@@ -77,7 +81,8 @@ impl BodySwap<'_> {
             .ok_or("a body enters or leaves a tier under a new owner, and keeps its key there")
     }
 
-    /// The hidden upload that has written the new bytes. `None` if the swap only drops the restored copy of a tiered body.
+    /// Returns the rewrite's upload, which has written the new bytes. Returns `None` if the swap only drops the restored local
+    /// copy of a body in a tier.
     fn upload(&self) -> Option<BodyOwner> {
         match self.new.only_tiered() {
             None => Some(self.new.owner),
@@ -92,10 +97,12 @@ impl BodySwap<'_> {
         let Some(current) = edit.kept_version(version)?.and_then(|state| state.head) else {
             return Ok(SwapOutcome::Outdated);
         };
-        // A repeated swap must not tell its caller to delete the chunks that the version has now.
+        // The swap was applied before. Report success, or the caller would delete the chunks that the version now uses.
         if !self.keeps_bytes() && current.owner == self.new.owner {
             return Ok(SwapOutcome::Swapped);
         }
+
+        // The version must still be as the rewrite found it.
         if (current.owner, &current.body) != (self.old.owner, &self.old.body) {
             return Ok(SwapOutcome::Outdated);
         }
@@ -108,16 +115,19 @@ impl BodySwap<'_> {
         if !is_same(ExtensionTag::STORAGE_CLASS) || !self.class_change.is_none_or(is_due) {
             return Ok(SwapOutcome::Outdated);
         }
+
+        // If the bytes change, end the rewrite and retire the old body.
         let mut rewrites = edit.state().rewrites();
         if !self.keeps_bytes() {
-            // A client may have asked for a restore, or for a longer one.
+            // Meanwhile, a client may have asked to restore the body from its tier, or to keep the restored copy longer.
             if !is_same(ExtensionTag::TIER_RESTORE) {
                 return Ok(SwapOutcome::Outdated);
             }
             let was_open = self
                 .upload()
                 .is_none_or(|upload| rewrites.end(upload).is_some_and(|it| it.version == version));
-            // An amendment cannot carry an inline body, and the chunks of a rewrite that has ended may be gone.
+            // Only the newest version can get an inline body. New chunks need a rewrite that was still open, or they may have
+            // been collected already.
             let is_possible = if self.new.body.is_inline() {
                 edit.is_newest(version)
             } else {
@@ -135,6 +145,8 @@ impl BodySwap<'_> {
                 return Ok(SwapOutcome::Backlogged);
             }
         }
+
+        // Take only the fields about storage from the new head.
         let mut head = ObjectHead {
             owner: self.new.owner,
             body: self.new.body.clone(),
@@ -149,6 +161,7 @@ impl BodySwap<'_> {
             head.set_tiered(self.new.tiered().as_ref());
             head.set_tier_restore(self.new.tier_restore());
         }
+
         if edit.amend(version, head)?.is_err() {
             return Ok(SwapOutcome::Outdated);
         }

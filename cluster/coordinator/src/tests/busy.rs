@@ -40,7 +40,7 @@ async fn only_a_busy_coordinator_leaves_a_replica_out_and_never_of_an_accept() {
         rig.put_on_all("new").await;
         let read = watch_for(&rig, "Read");
         assert_eq!(body(&rig).await, "new");
-        // The paused clock moves only when all else is done.
+        // The paused clock advances only when all tasks are idle, so this lets background calls finish.
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(
             (prepared.lock().len(), read.lock().len()),
@@ -59,7 +59,7 @@ async fn the_reserve_is_asked_at_once_if_a_replica_is_gone_or_behind() {
         rig.put("k", "new").await.unwrap();
         assert_eq!(began.elapsed(), Duration::ZERO);
 
-        // It is back, and no longer suspect.
+        // The replica comes back, and enough time passes that it is no longer avoided.
         tokio::time::sleep(Duration::from_secs(10)).await;
         rig.cluster.script(|_, _| None);
         let began = Instant::now();
@@ -78,12 +78,12 @@ async fn only_a_round_that_writes_nothing_is_withdrawn() {
     let refuse = |_: Seen<'_, KeyState>| Change::Refuse(());
     let refused = rig.coordinator.propose(BUCKET, &key, &operation, refuse);
     assert!(matches!(refused.await, Ok(Proposed::Refused(()))));
-    // The paused clock moves only when all else is done.
+    // The paused clock advances only when all tasks are idle, so this lets background calls finish.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(withdrawn.lock().len(), 3);
 }
 
-/// A cluster of which one node never answers, or is in this process.
+/// A cluster in which one node may never answer, and one may be in this process.
 struct Special {
     cluster: FakeCluster,
     silent: Option<NodeId>,
@@ -281,7 +281,7 @@ async fn disks_that_are_all_slow_get_no_extra_reads() {
             let asked = watch_for(&rig, "Read");
             let read = rig.coordinator.read::<KeyState>(BUCKET, &key, wants_body);
             read.await.unwrap();
-            // The paused clock moves only when all else is done.
+            // The paused clock advances only when all tasks are idle, so this lets background calls finish.
             tokio::time::sleep(Duration::from_secs(1)).await;
             calls.push(asked.lock().len());
         }

@@ -14,7 +14,7 @@ impl WallClock for HandClock {
     }
 }
 
-/// Gateway and nodes of one machine, or of several that ask the same wrong server for the time.
+/// Returns a cluster whose gateway and nodes share one adjustable clock, as if they used the same time server.
 pub(super) fn rig() -> (Rig, Arc<HandClock>) {
     let clock = Arc::new(HandClock(AtomicU64::new(NOW_MS)));
     let environment = Environment::new(clock.clone(), Arc::new(OsEntropy));
@@ -28,7 +28,7 @@ pub(super) fn rig() -> (Rig, Arc<HandClock>) {
     (rig, clock)
 }
 
-/// A clock that ran ahead for one write stopped every write until it had come to that time again.
+/// A clock that runs ahead for one write must not block later writes until that time has really come.
 #[tokio::test(start_paused = true)]
 async fn writes_go_on_when_a_clock_that_ran_ahead_is_right_again() {
     for ahead_ms in [10_000, 600_000, 5 * DAY_MS] {
@@ -37,7 +37,7 @@ async fn writes_go_on_when_a_clock_that_ran_ahead_is_right_again() {
         rig.put("k", "then").await.unwrap();
         clock.0.store(NOW_MS, Ordering::SeqCst);
         let began = Instant::now();
-        // What was written by the wrong clock is built on, and so is everything else.
+        // Writes succeed both on the key that was written under the wrong clock, and on other keys.
         for name in ["k", "other", "k"] {
             let put = rig.put(name, "now").await;
             assert!(
@@ -45,12 +45,12 @@ async fn writes_go_on_when_a_clock_that_ran_ahead_is_right_again() {
                 "{name}: {put:?}"
             );
         }
-        // Nothing waits for a clock: time passes only while somebody sleeps.
+        // No write has waited for a clock: the paused time advances only while a task sleeps.
         assert!(began.elapsed() < Duration::from_secs(1));
     }
 }
 
-/// The same after a restart: whatever is not above their horizons the disks refuse.
+/// After a restart, disks refuse all ballots up to their recorded horizon, which a wrong clock may have left far in the future.
 #[tokio::test(start_paused = true)]
 async fn writes_go_past_the_horizons_that_a_clock_has_left_behind() {
     let (rig, _clock) = rig();
@@ -65,7 +65,8 @@ async fn writes_go_past_the_horizons_that_a_clock_has_left_behind() {
     assert!(ballot.time > far && ballot.is_asked());
 }
 
-/// One disk alone is behind its horizon: the others write on by their clocks, and bring it every row.
+/// One disk refuses current ballots, because its horizon is in the future. The other two keep taking writes, and repair brings it
+/// every row.
 #[tokio::test(start_paused = true)]
 async fn a_disk_whose_clock_ran_ahead_gets_what_it_misses() {
     let (rig, _clock) = rig();
@@ -85,7 +86,7 @@ async fn a_disk_whose_clock_ran_ahead_gets_what_it_misses() {
     .await;
 }
 
-/// Garbage was collected while all clocks ran ahead, so a bound lies days ahead of now.
+/// Garbage was collected while all clocks ran ahead, so replicas refuse operations that began before a time days in the future.
 #[tokio::test(start_paused = true)]
 async fn an_operation_is_born_behind_the_bound_that_refused_the_one_before() {
     let (rig, _clock) = rig();
@@ -121,11 +122,11 @@ fn gateway_at(rig: &Rig, now_ms: u64) -> Coordinator {
     )
 }
 
-/// Default retention and expiry count from the date of a write, so a slow gateway shortened both.
+/// Default retention and expiry count from the date of a write, so a gateway's slow clock would shorten both.
 #[tokio::test(start_paused = true)]
 async fn a_slow_gateway_dates_writes_by_the_replicas() {
     let (rig, _clock) = rig();
-    // The first replica to answer runs on the same machine.
+    // The first replica to answer has the same slow clock as the gateway.
     rig.cluster.nodes.lock()[0].behind_ms = DAY_MS;
     let slow = gateway_at(&rig, NOW_MS - DAY_MS);
     assert_eq!(time_seen(&slow, 0).await.0, NOW_MS);

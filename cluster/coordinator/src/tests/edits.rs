@@ -1,4 +1,4 @@
-//! Removals and amendments of versions, with overrides and below their feature level.
+//! Tests of removing and changing versions, at feature levels with and without overrides in the key's value.
 
 use super::versions::row_of;
 use super::*;
@@ -100,7 +100,8 @@ impl Rig {
     }
 }
 
-/// The key's Accept reaches one replica. A rival that did not see it overwrites the row, and the retry finds the first attempt.
+/// The Accept that sets a legal hold reaches only one replica. Another writer misses it, and overwrites the version's row. Then
+/// the retry finds its own first attempt in the key's value.
 #[tokio::test(start_paused = true)]
 async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     for level in LEVELS {
@@ -122,7 +123,7 @@ async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     }
 }
 
-/// One replica takes the row, and the others have just learned of a change to the bucket.
+/// One replica accepts the version's row. The others refuse it, because they have just learned that the bucket has changed.
 #[tokio::test(start_paused = true)]
 async fn a_change_in_place_is_in_doubt_when_its_bucket_changes() {
     let (rig, [id, ..]) = Rig::with_versions(Level(2)).await;
@@ -222,7 +223,7 @@ async fn full_disks_remove_small_versions_and_free_their_rows() {
     for level in LEVELS {
         let (rig, [first, _, third]) = Rig::with_versions(level).await;
         rig.set_full([true; 3]);
-        // As nodes do if the value has a body.
+        // Refuse new values for lack of room, as full nodes do if the value has a body.
         rig.cluster.script(|_, request| {
             matches!(request, Request::Accept(accept) if accept.claim.born.is_some())
                 .then(|| Err(full()))

@@ -1,4 +1,4 @@
-//! Full disks: what is refused for certain, and what they are still sent.
+//! Tests of full disks: which writes fail for certain, and which repairs such disks still get.
 
 use super::*;
 use crate::chunks::OutgoingChunk;
@@ -31,7 +31,7 @@ async fn an_accept_that_every_full_disk_has_refused_is_definitely_not_written() 
     rig.cluster
         .script(|_, request| is_accept(request).then(|| Err(full())));
     assert_eq!(rig.put("k", "one").await.unwrap_err(), WriteError::Full);
-    // One may have taken it: its answer was lost.
+    // One replica may have accepted the write, but its answer is lost.
     rig.cluster.script(|node, request| {
         let lost = if node == 2 {
             CallError::TimedOut
@@ -42,14 +42,15 @@ async fn an_accept_that_every_full_disk_has_refused_is_definitely_not_written() 
     });
     let perhaps = rig.put("k", "two").await;
     assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
-    // One has taken it, and says so.
+    // One replica accepts the write, and its answer arrives.
     rig.cluster
         .script(|node, request| (node != 2 && is_accept(request)).then(|| Err(full())));
     let perhaps = rig.put("k", "three").await;
     assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
 }
 
-/// Every sweep and read meets what a full disk has missed. It must not be sent all of that each time, nor count as mended.
+/// Every sweep and read finds the rows that a full disk has missed. The disk must not be sent all of them each time, nor count as
+/// repaired.
 #[tokio::test]
 async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
     let rig = Rig::new();

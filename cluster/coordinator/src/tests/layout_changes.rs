@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A full disk on one node of the control set keeps nobody from draining it.
+/// A control node whose disk is full must not block the layout change that would drain it.
 #[tokio::test]
 async fn a_change_of_the_layout_is_led_by_a_node_that_can_keep_it() {
     let (cluster, coordinator, known) = FakeCluster::new(CoordinatorOptions::default());
@@ -27,7 +27,7 @@ async fn a_change_of_the_layout_is_led_by_a_node_that_can_keep_it() {
     }
 }
 
-/// During an upgrade, whoever can read a change judges it, wherever it stands in the control set.
+/// During an upgrade, control nodes that cannot parse a change are skipped, whatever their order.
 #[tokio::test]
 async fn a_change_of_the_layout_is_judged_by_a_node_that_can_read_it() {
     let (cluster, coordinator, known) = FakeCluster::new(CoordinatorOptions::default());
@@ -51,8 +51,8 @@ async fn a_change_of_the_layout_is_judged_by_a_node_that_can_read_it() {
     }
 }
 
-/// The replicas of a moving partition refuse requests until they have stored its epoch. A gateway that had the layout before them
-/// once waited half a second for a newer one.
+/// The replicas of a moving partition refuse requests until they have stored the new layout. A gateway that got the layout before
+/// them must retry soon, instead of waiting half a second for an even newer one.
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_a_newer_layout_grows_with_the_age_of_the_known_one() {
     let (_cluster, coordinator, _known) = FakeCluster::new(CoordinatorOptions::default());

@@ -1,4 +1,4 @@
-//! Listings of which one replica shows the rows, and another says whether it holds the same.
+//! Tests of listings in which one replica sends its rows, and another compares them with its own.
 
 use super::*;
 use ringfort_ring::hlc::Timestamp;
@@ -13,7 +13,7 @@ use std::sync::Mutex as StdMutex;
 
 pub(super) const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Four keys on three replicas, in a cluster that can compare listings, and the names of the requests that listings make.
+/// Returns a cluster that holds four keys and can compare listings, and a log of the names of the requests that listings make.
 pub(super) async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
     let rig = Rig::new();
     let mut layout = super::super::fake::layout();
@@ -60,7 +60,7 @@ async fn equal_replicas_show_their_rows_once() {
     assert_eq!(*asked.lock().unwrap(), ["List", "CompareList"]);
 }
 
-/// Whoever is asked first, and whoever compares.
+/// The row must be listed no matter which replica sends its rows and which compares them.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_one_replica_has_missed_is_shown() {
     let (rig, _) = rig().await;
@@ -83,7 +83,7 @@ async fn a_replica_that_refuses_to_compare_leaves_it_to_the_others() {
     for _ in 0..30 {
         assert_eq!(list(&rig).await, KEYS);
     }
-    // Once like any other; and once more for the same page, for which all were asked.
+    // The disk refuses twice: when it is first picked, and when all replicas are then asked for the same page.
     assert_eq!(*refused.lock().unwrap(), 2);
 }
 
@@ -221,7 +221,8 @@ async fn an_older_node_does_not_cost_a_read_per_key() {
     }
 }
 
-/// Otherwise a replica with two unchosen writes and one that has missed the upload would both omit a key whose upload is open.
+/// If an upload's end were forgotten earlier, a listing could miss an upload that is still open. A replica that alone holds the
+/// end and a later write would omit the key, and so would a replica that has missed the upload.
 #[tokio::test(start_paused = true)]
 async fn the_end_of_an_upload_is_forgotten_only_once_it_is_known_to_be_chosen() {
     let rig = Rig::new();

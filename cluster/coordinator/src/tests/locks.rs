@@ -1,4 +1,4 @@
-//! Locked versions: whoever proposes that one goes, and whatever its clock says.
+//! Tests that a locked version cannot be removed, by any proposal and whatever the gateway's clock says.
 
 use super::clock::{NOW_MS, rig};
 use super::*;
@@ -9,7 +9,7 @@ use ringfort_types::locks::set_lock;
 const END_MS: u64 = NOW_MS + 10_000;
 
 impl Rig {
-    /// Puts a version that is retained until the end.
+    /// Writes a version that is under retention.
     async fn put_locked(&self) {
         let operation = self.coordinator.operation(None);
         let decide = |seen: Seen<'_, KeyState>| {
@@ -47,7 +47,7 @@ impl Rig {
         assert!(matches!(put, Ok(Proposed::Written { .. })));
     }
 
-    /// Removes the newest version without a look at its lock.
+    /// Proposes to remove the newest version, without checking its lock first.
     async fn remove_newest(&self) -> Result<Proposed<KeyState, ()>, WriteError> {
         let operation = self.coordinator.operation(None);
         let decide = |seen: Seen<'_, KeyState>| {
@@ -73,7 +73,7 @@ impl Rig {
         read.await.unwrap().body
     }
 
-    /// As a repair does it.
+    /// Writes the key's value again unchanged, as a repair does.
     async fn rewrite(&self) -> Result<(), WriteError> {
         let key = row("k");
         let settled = self.coordinator.settle::<KeyState>(BUCKET, &key, true);
@@ -90,7 +90,7 @@ async fn no_proposal_removes_what_is_locked() {
         None
     });
     assert_eq!(rig.remove_newest().await.unwrap_err(), WriteError::Locked);
-    // Nor does anything that empties the key.
+    // Operations that empty the whole key are refused too.
     assert_eq!(rig.delete("k").await.unwrap_err(), WriteError::Locked);
     let emptied = rig.coordinator.empty_key(BUCKET, &row("k")).await;
     assert_eq!(emptied, Err(WriteError::Locked));
@@ -111,7 +111,7 @@ async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
     assert_eq!(rig.body().await, "kept");
 }
 
-/// One node's clock runs ahead, too, and it takes the removal: that must not become the truth by repair.
+/// One node's clock runs ahead like the gateway's, so that node accepts the removal. A repair must not spread it to the others.
 #[tokio::test(start_paused = true)]
 async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
     let (rig, clock) = rig();
@@ -123,7 +123,7 @@ async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
         matches!(unknown, WriteError::OutcomeUnknown(_)),
         "{unknown}"
     );
-    // The two others agree on what was there.
+    // The other two replicas still agree on the locked version.
     assert_eq!(rig.body().await, "kept");
     assert!(rig.rewrite().await.is_err());
     assert_eq!(rig.body().await, "kept");

@@ -1,4 +1,4 @@
-//! The limit on memory for bodies holds, and slow or stalled clients keep nobody out.
+//! Tests that the memory limit for bodies holds, and that slow or stalled clients do not block others.
 
 use super::*;
 use crate::memory::{ChunkDemand, MemoryBudget, SMALLEST_BUFFER_BYTES};
@@ -71,7 +71,7 @@ async fn check(rig: &Rig, head: &ObjectHead, plain: &Bytes) {
 
 #[tokio::test(start_paused = true)]
 async fn uploads_wait_once_chunks_and_parity_fill_the_pool() {
-    // Three chunks and a quarter fit; with half as much again for parity, two and one.
+    // Without a code, three full chunks and a quarter chunk fit. With half as much again for parity, two and a quarter do.
     for (code, admitted) in CODES.into_iter().zip([4, 3]) {
         let (rig, start) = (rig(code), plaintext(100_000));
         let mut writers: Vec<_> = (0..10).map(|_| writer(&rig, 5 << 30)).collect();

@@ -1,4 +1,5 @@
-//! Writes whose Accept meets a move: new members have floors above it.
+//! Tests of writes that are in flight when their partition moves. The new members' floors (the ballots up to which they refuse
+//! everything) then cover the write's ballot.
 
 use super::*;
 

@@ -55,7 +55,7 @@ async fn a_crowd_of_downloads_reads_each_chunk_once() {
     let rig = Rig::new();
     let (chunk, _) = rig.large_chunk_on_all();
     rig.throttle(30);
-    // Not the whole chunk, which would be hashed each time.
+    // Skip the first byte, because a read of the whole chunk would hash it each time.
     let fetch = |_| rig.coordinator.read_chunk(chunk, 1..CHUNK_BYTES);
     let fetched = join_all((0..CLIENTS).map(fetch)).await;
     assert!(fetched.iter().all(Result::is_ok));

@@ -1,4 +1,4 @@
-//! Replicas that have missed a write or lost its body, and how they get it.
+//! Tests of repairing replicas that have missed a write or lost its body.
 
 use super::*;
 
@@ -15,7 +15,7 @@ async fn a_body_that_one_replica_cannot_read_is_written_anew_there() {
         let nodes = rig.cluster.nodes.lock();
         nodes[1].rows[&row("k")].body == "body"
     };
-    // Any of the three may be asked for the body.
+    // Read many times, because the replica that is asked for the body is picked at random.
     for _ in 0..1_000 {
         let read = rig
             .coordinator
@@ -30,8 +30,8 @@ async fn a_body_that_one_replica_cannot_read_is_written_anew_there() {
     panic!("not written anew");
 }
 
-/// A write reached one disk, was never acknowledged, and its body has rotted there. Nobody can write that value anew, and
-/// whoever promises first shows it: a partition that moves waits for the row to be settled.
+/// A write reached only one disk, was never acknowledged, and its body is damaged there. That value cannot be written again, but
+/// the disk's promises keep reporting it. It must be discarded, because a moving partition waits for the row to be settled.
 #[tokio::test(start_paused = true)]
 async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_one_before() {
     let rig = Rig::new();
@@ -46,7 +46,7 @@ async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_on
         nodes[node].rows.get_mut(&row("k")).unwrap().body = Bytes::new();
     };
     lose_body(0);
-    // While one is not heard, it may be the second that has accepted it.
+    // While one replica is silent, the write must stay: that replica may have accepted it too, which would make a majority.
     rig.cluster.script(|node, _| {
         (node == 2).then(|| Err(CallError::Unreachable("it is gone".to_owned())))
     });
@@ -56,14 +56,14 @@ async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_on
     assert_eq!(mended, Ok(RepairOutcome::Whole));
     let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
     assert_eq!(read.await.unwrap().body, "one");
-    // What was chosen stays, whoever has lost its body.
+    // A chosen value is never discarded, even if every replica has lost its body.
     (0..3).for_each(lose_body);
     let rewritten = rig.coordinator.settle::<KeyState>(BUCKET, &key, true);
     assert!(rewritten.await.is_err());
 }
 
-/// One node was restarted and another killed just then: the one is there, and the connection to it is not yet. What it missed
-/// meanwhile is on the third alone, and has to be written back before it is an answer.
+/// One node has just restarted and is not connected yet, when a second node is killed. Only the third has the write that the
+/// first missed. A read must wait for the connection, and write the value back, before it can answer.
 #[tokio::test(start_paused = true)]
 async fn a_read_waits_for_a_node_that_is_coming_back_when_another_goes() {
     let rig = Rig::new();
@@ -79,7 +79,7 @@ async fn a_read_waits_for_a_node_that_is_coming_back_when_another_goes() {
     });
     let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
     assert_eq!(read.await.unwrap().body, "two");
-    // Nobody comes back: then it is said, and soon.
+    // If no node comes back, the read fails, and soon.
     rig.cluster.script(|node, _| {
         (node != 0).then(|| Err(CallError::Unreachable("not connected".to_owned())))
     });
@@ -89,7 +89,7 @@ async fn a_read_waits_for_a_node_that_is_coming_back_when_another_goes() {
     assert!(began.elapsed() < Duration::from_secs(4));
 }
 
-/// While repairs are slow, rows that wait for one must not grow without bound.
+/// While repairs are slow, the number of waiting repairs must not grow without bound.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_waits_to_be_settled_waits_once_until_it_has_its_turn() {
     let rig = Rig::new();
@@ -104,7 +104,7 @@ async fn a_row_that_waits_to_be_settled_waits_once_until_it_has_its_turn() {
     assert!(!is_waiting());
 }
 
-/// A node that answers again is sent what it missed, and then it is gone again, or the others are.
+/// A hint must survive a delivery that fails because its node, or the other nodes, went down again.
 #[tokio::test]
 async fn what_a_replica_missed_is_remembered_until_it_has_it() {
     let rig = Rig::new();
@@ -120,7 +120,7 @@ async fn what_a_replica_missed_is_remembered_until_it_has_it() {
     });
     let all = [1, 2, 3].map(|n| DiskId([n; 16])).into();
     rig.coordinator.deliver_hints(&all);
-    // Then it has been taken from the list.
+    // Once all replicas have been asked, the hint has left the queue. It must then return to it.
     until(|| asked.load(Ordering::SeqCst) == 3).await;
     until(|| waiting() == 1).await;
     rig.cluster.script(|_, _| None);

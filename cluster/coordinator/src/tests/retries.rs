@@ -3,7 +3,7 @@
 use super::*;
 use ringfort_wire::message::ReadPartsReply;
 
-/// Eight attempts on three replicas: about a second of waiting.
+/// How many requests fail during a restart: eight attempts on three replicas, which take about a second.
 const RESTART_REQUESTS: u32 = 24;
 
 /// Scripts the replies by node and by the number of earlier requests. Returns the request counter.
@@ -100,7 +100,7 @@ async fn a_chunk_that_is_missing_everywhere_fails_as_soon_as_all_have_answered()
 #[tokio::test(start_paused = true)]
 async fn a_chunk_that_is_damaged_on_all_that_answer_fails_after_three_attempts() {
     let corrupt: Reply = Err(NodeError::new(NodeErrorCode::Corrupt, "bad checksum").into());
-    // `None`: the node sends its copy, which has the wrong digest.
+    // A reply of `None` lets the node send its copy, which has the wrong digest.
     for (replies, is_lost) in [
         ([None, None, Some(corrupt.clone())], true),
         ([Some(corrupt.clone()), Some(corrupt), Some(gone())], false),

@@ -79,7 +79,7 @@ impl Object {
 
 #[tokio::test(start_paused = true)]
 async fn an_encrypted_body_of_any_shape_needs_its_key_and_leaves_no_plaintext() {
-    // Inline, one chunk, several, and so many that their list is external.
+    // The cases: an inline body, one chunk, several chunks, and so many that their list needs chunks of its own.
     for (chunk_bytes, len) in [
         (MIB, 1_000),
         (MIB, 1_001),

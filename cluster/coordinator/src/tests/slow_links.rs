@@ -8,7 +8,7 @@ use std::future::pending;
 
 const CHUNK_BYTES: u32 = 4 << 20;
 
-/// Payloads cross it in order. One whose call is cancelled has used it all the same.
+/// A link that carries payloads one after another. A payload uses up its time even if its call is cancelled.
 struct SlowLink {
     cluster: FakeCluster,
     free_at: Arc<Mutex<Instant>>,

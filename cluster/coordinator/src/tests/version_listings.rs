@@ -39,7 +39,7 @@ fn marker(key: ObjectKey, id: Ballot) -> ListEntry {
     }
 }
 
-/// Has two nodes list these delete markers, or only one if the other lags. Counts the listings.
+/// Makes two nodes list these delete markers or, with `lags`, only one. Returns a counter of the listings.
 fn serve(rig: &Rig, rows: Vec<(ObjectKey, Ballot)>, lags: bool) -> Arc<AtomicU32> {
     let listings = Arc::new(AtomicU32::new(0));
     let counter = listings.clone();

@@ -1,4 +1,4 @@
-//! Keys with versions: what is written before the next version takes the place of one.
+//! Tests of versioned keys: what must be written before a new version replaces the current one.
 
 use super::clock::rig;
 use super::*;
@@ -7,7 +7,7 @@ use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::versions::Predecessor;
 
 impl Rig {
-    /// Puts a version in front of what the key holds.
+    /// Writes a new version on top of the key's current one.
     pub(super) async fn put_version(&self, body: &'static str) -> Result<Ballot, WriteError> {
         let operation = self.coordinator.operation(None);
         let decide = |seen: Seen<'_, KeyState>| {
@@ -66,11 +66,12 @@ async fn the_version_before_goes_to_its_row_whole() {
     let (state, body) = rig.read_at(&row_of(first)).await;
     assert_eq!(state.unwrap().head.unwrap().version, first);
     assert_eq!(body, "one");
-    // The newest has no row: it costs nothing until it is replaced.
+    // The newest version gets a row of its own only when it is replaced.
     assert_eq!(rig.read_at(&row_of(second)).await.0, None);
 }
 
-/// A gateway died after the row and before the key, by a clock that was a day ahead. The key says nothing of that.
+/// A gateway whose clock was a day ahead died after writing the version's row, but before writing the key. So the row has a far
+/// higher ballot than the key suggests.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_is_ahead_of_its_key_does_not_stop_the_next_version() {
     let (rig, clock) = rig();
@@ -92,7 +93,8 @@ async fn a_row_that_is_ahead_of_its_key_does_not_stop_the_next_version() {
     assert_eq!(rig.read_at(&row_of(first)).await.1, "one");
 }
 
-/// A gateway that dies between the two loses nothing then: whoever replaced the key first could.
+/// The old version's row must be written before the key. In the other order, a gateway that died in between would lose that
+/// version.
 #[tokio::test]
 async fn no_version_takes_the_place_of_one_whose_row_is_not_there() {
     let rig = Rig::with(CoordinatorOptions {
@@ -113,7 +115,8 @@ async fn no_version_takes_the_place_of_one_whose_row_is_not_there() {
     assert_eq!(body, "one");
 }
 
-/// A value that reached one replica alone may never have been: as an old version it would come out of nowhere.
+/// A value on only one replica may never take effect. If it were copied to a row, a write that never happened would appear as an
+/// old version.
 #[tokio::test]
 async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
     let rig = Rig::with(CoordinatorOptions {
@@ -129,7 +132,7 @@ async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
         matches!(unknown, WriteError::OutcomeUnknown(_)),
         "{unknown}"
     );
-    // Only who holds it, and one who does not, answer from now on.
+    // From now on, only the replica that holds the value and one other answer.
     let accepts = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let seen = Arc::clone(&accepts);
     rig.cluster.script(move |node, request| {
@@ -141,6 +144,6 @@ async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
     rig.put_version("two").await.unwrap();
     let accepts = accepts.lock().clone();
     let first_row = accepts.iter().position(|is_row| *is_row);
-    // The key on both, then the row.
+    // Both replicas get the key's Accept before any gets the row's.
     assert!(first_row.is_some_and(|first| first >= 2), "{accepts:?}");
 }

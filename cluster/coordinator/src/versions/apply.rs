@@ -19,17 +19,18 @@ use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// The most versions that one proposal removes. Their ids must fit into a state that a full disk accepts.
+/// The most versions that one proposal removes. The key's value lists their ids, and must stay small enough for a full disk.
 pub const REMOVALS_MAX: usize = 32;
-/// How many ids each search for the second newest version lists. Rivals may remove them before the proposal gets its turn.
+/// How many ids the successive searches for a key's second newest version list. The number grows, because other writers may
+/// remove the listed versions before the proposal runs.
 const SEARCH_LIMITS: [usize; 6] = [1, 4, 16, 64, 256, 1_000];
 
 /// How an edit ended.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Edited<R> {
-    /// Its changes, if any, are chosen, and this is its result.
+    /// The edit's changes, if any, have been written. Contains the edit's result.
     Done(R),
-    /// An earlier try of the same invocation was applied, with this answer.
+    /// The client's earlier try of the same request was applied. Contains the answer that it stored.
     Repeated(Vec<u8>),
 }
 
@@ -42,17 +43,17 @@ enum NoWriteReason<R> {
 /// The id below which an edit needs a listing, and the last insertion that it has seen.
 type Search = (Ballot, Option<Ballot>);
 
-/// An edit that was proposed. A later attempt may find that it was chosen.
+/// What one attempt has proposed. It is kept because a later attempt may find that this one succeeded.
 struct Attempt<R> {
     result: R,
     removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
-    /// The answer for a retry, if the value has no record of the edit.
+    /// The answer for a client's retry, if it has to be stored separately because the key's value gets no record of the edit.
     unrecorded_answer: Option<Vec<u8>>,
 }
 
 impl Coordinator {
-    /// Removes or amends versions of a key in one proposal. `decide` may be called many times, and must have no other effects.
-    /// It goes on under a later generation if the follower allows that.
+    /// Removes or changes versions of a key in one proposal. `decide` may be called many times, and must have no effects beyond
+    /// the edit. If the bucket's settings change meanwhile, the proposal continues only if `follower` allows that.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -70,15 +71,17 @@ impl Coordinator {
                 Ok(edited) => return Ok(edited),
                 Err(from) => from,
             };
-            // A search through many tombstones must neither hold the key's turn nor use up the proposal's time.
+            // Search between two proposals, and extend the deadline. A search through many tombstones must neither block other
+            // writes to the key nor use up the operation's time.
             let (began, limit) = (Instant::now(), limits.next().ok_or(WriteError::Conflict)?);
             listed = Some(self.ids_below(bucket, key, from, limit).await?);
             operation.deadline += began.elapsed();
         }
     }
 
-    /// Brings the rows of a key up to date with its value, which then forgets them. A key without versions becomes a tombstone.
-    /// On full disks it only frees the rows of removed versions. Returns whether there was anything to do.
+    /// Applies the removals and changes that a key's value records to the rows of those versions, and drops the records. A key
+    /// without versions becomes a tombstone. On full disks, only frees the rows of removed versions. Returns whether there was
+    /// anything to do.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -108,7 +111,7 @@ impl Coordinator {
             let row = row_key(key, id);
             let read = self.read::<KeyState>(bucket, &row, false).await?;
             if read.state.is_some_and(|it| !it.versions().is_empty()) {
-                // A repair may have taken the row past the key.
+                // A repair may have given the row a higher ballot than the key, so exceed both.
                 let past = chosen.ballot.max(read.ballot);
                 self.discard_row(bucket, &row, self.environment().ballot_past(past));
                 has_discarded = true;
@@ -117,8 +120,9 @@ impl Coordinator {
         Ok(has_discarded)
     }
 
-    /// Turns the row of a version into a tombstone, without waiting. Its removal must be chosen, at or below `ballot`. The key
-    /// goes on naming the version, so its next change or garbage collection repeats this write if it is lost.
+    /// Overwrites a removed version's row with a tombstone, without waiting for answers. The removal must have succeeded already,
+    /// at or below `ballot`. If this write is lost, the key's next change or garbage collection repeats it, because the key still
+    /// records the removal.
     pub fn discard_row(&self, bucket: BucketRef, row: &RowKey, ballot: Ballot) {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
             return;
@@ -140,7 +144,8 @@ impl Coordinator {
         });
     }
 
-    /// The inner error is the listing that the edit needs.
+    /// Runs one proposal for an edit. The inner `Err` means that nothing was written, because the edit first needs a listing of
+    /// versions.
     async fn propose_edit<R: Send>(
         &self,
         at @ (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
@@ -154,6 +159,7 @@ impl Coordinator {
             let followed = follower.and_then(BucketFollower::followed);
             followed.unwrap_or_else(|| (bucket, operation.snapshots.clone()))
         };
+
         let change = |seen: Seen<'_, KeyState>| {
             let (bucket, snapshots) = current();
             let (ballot, may_override) = (seen.ballot, self.may_override(seen.state));
@@ -176,6 +182,7 @@ impl Coordinator {
                     return Change::Refuse(NoWriteReason::NeedsIdsBelow(search));
                 }
             };
+
             was_in_place |= edit.is_in_place;
             let removed = std::mem::take(&mut edit.removed);
             let unrecorded_answer = edit.is_in_place.then(|| edit.answer.clone());
@@ -192,11 +199,12 @@ impl Coordinator {
             );
             write
         };
+
         let proposed = self.propose_following(at, key, operation, change).await;
         let (ballot, state, answer) = match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
-            // The row may have been written, although its key was not.
+            // A change that goes directly to a version's row may have been written, although the write of its key failed.
             Err(error) if was_in_place => {
                 if error == WriteError::BucketChanged {
                     Obstacle::Other("the bucket has changed").record();
@@ -213,6 +221,7 @@ impl Coordinator {
             Ok(Proposed::Refused(NoWriteReason::NeedsIdsBelow(id))) => return Ok(Err(id)),
             Err(error) => return Err(error),
         };
+
         let Some(attempt) = attempts.remove(&ballot) else {
             return Ok(Ok(Edited::Repeated(answer)));
         };
@@ -225,7 +234,8 @@ impl Coordinator {
         Ok(Ok(Edited::Done(attempt.result)))
     }
 
-    /// Lets retries recognise a change that was written in place. It must be chosen: until then, a rival can overwrite its row.
+    /// Records a change that was written directly to a version's row, so that the client's retries recognise it. Call this only
+    /// after the change has succeeded: until then, a competing writer can overwrite the row.
     #[boxed]
     async fn record_invocation(
         &self,
@@ -244,14 +254,15 @@ impl Coordinator {
         }
     }
 
-    /// A value with overrides proves that the level was raised, even if this process has not seen that layout yet.
+    /// Whether the feature level allows *overrides*: changes to older versions that are recorded in the key's value. A value that
+    /// has overrides proves it, even if this process has not seen the new level yet.
     fn may_override(&self, state: Option<&KeyState>) -> bool {
         let layout = self.layout();
         layout.is_some_and(|layout| ExtensionTag::OVERRIDES.may_be_written(&layout))
             || state.is_some_and(|state| !state.overrides().is_empty())
     }
 
-    /// Frees the bodies of versions whose removal is chosen. Garbage collection frees whatever this misses.
+    /// Frees the bodies of versions that have been removed. Garbage collection frees whatever this misses.
     fn free_removed(
         &self,
         bucket: BucketRef,
@@ -263,11 +274,12 @@ impl Coordinator {
         for (id, head) in removed {
             let Some(head) = head else { continue };
             self.delete_replaced(&head);
-            // Tidying the key would write its current body once more.
+            // Discard the row directly. Tidying the whole key would write its current inline body once more.
             if has_rows && has_versions && head.body.is_inline() {
                 self.discard_row(bucket, &row_key(key, id), ballot);
             }
         }
+
         if has_rows && !has_versions {
             let (coordinator, key) = (self.clone(), key.clone());
             spawn_boxed(async move {
@@ -296,7 +308,8 @@ impl Coordinator {
     }
 }
 
-/// A batch shrinks with every second lost attempt, because a long round loses to writers on other gateways.
+/// Returns how many versions the next attempt may remove. The number halves with every second failed attempt, because a slow
+/// attempt keeps losing to writers on other gateways.
 fn removals_max(may_override: bool, attempts: usize) -> usize {
     if may_override {
         (REMOVALS_MAX >> (attempts / 2).min(8)).max(1)

@@ -1,5 +1,7 @@
-//! Builds the value that removes or amends existing versions of a key, and the rows to write before it
-//! (docs/internals/design/versions.md). Pure.
+//! Builds the value that removes or *amends* (changes) existing versions of a key, and the rows to write before it
+//! (docs/internals/design/versions.md). No IO.
+//!
+//! An amendment to an older version is first recorded in the key's value. A later proposal copies it to the version's row.
 //!
 //! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
 //! with a fresh edit once the row is there.
@@ -23,21 +25,23 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::rewrites::Rewrites;
 
-/// The most amendments in a key's value. It has more than one only while the inline bodies of their versions cannot be read.
+/// The most amendments (pending changes to older versions) in a key's value. A value has more than one only while the inline
+/// bodies of those versions cannot be read.
 const AMENDMENTS_MAX: usize = 8;
 
 /// What has to be read before an edit can go on.
 #[derive(Debug)]
 pub enum Missing {
-    /// These rows.
+    /// The edit needs these version rows.
     Rows(Vec<RowRead>),
-    /// The ids of the versions below this one.
+    /// The edit needs a listing of the versions that are older than this id.
     IdsBelow(Ballot),
 }
 
-/// The first ids that a listing found below `from`, newest first. Only an insertion can add a version among them later.
+/// The first version ids that a listing found below `from`, newest first. No version can appear among them later, unless one is
+/// inserted below the key's newest.
 pub(super) struct IdsBelow {
-    /// The key's last insertion before the listing.
+    /// The key's latest insertion of an older version, at the time of the listing. If that changes, the listing is outdated.
     pub(super) inserted: Option<Ballot>,
     pub(super) from: Ballot,
     pub(super) ids: Vec<Ballot>,
@@ -48,7 +52,7 @@ pub(super) struct IdsBelow {
 pub(super) struct EditContext<'a> {
     pub(super) key: &'a RowKey,
     pub(super) now_ms: u64,
-    /// Whether the feature level allows overrides.
+    /// Whether the feature level lets the key's value record changes to older versions, which then override their rows.
     pub(super) may_override: bool,
     pub(super) bypasses_governance: bool,
     pub(super) removals_max: usize,
@@ -59,14 +63,14 @@ pub(super) struct EditContext<'a> {
 
 /// A version that an edit amends or removes.
 pub struct VersionChange {
-    /// A state whose newest version it is, before the edit.
+    /// The version before the edit, as a state that has it as the newest version.
     pub before: KeyState,
-    /// Its new object; `None` if it is removed.
+    /// The version's new head, or `None` if the edit removes the version.
     pub after: Option<ObjectHead>,
 }
 
-/// One proposal's changes to the versions of a key: one amendment, or some removals. It enforces their locks and
-/// the snapshots that hold them.
+/// One proposal's changes to the versions of a key: either a new head for one version, or some removals. The edit refuses changes
+/// that an object lock or a snapshot forbids.
 pub struct VersionEdit<'a> {
     context: EditContext<'a>,
     seen: Seen<'a, KeyState>,
@@ -101,7 +105,7 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// What the proposal found.
+    /// Returns what the proposal found before this edit, including the key's unchanged value.
     #[must_use]
     pub fn seen(&self) -> &Seen<'a, KeyState> {
         &self.seen
@@ -113,13 +117,13 @@ impl<'a> VersionEdit<'a> {
         &self.state
     }
 
-    /// What it has done to versions so far, in order.
+    /// Returns the changes that this edit has made to versions so far, in order.
     #[must_use]
     pub fn changes(&self) -> &[VersionChange] {
         &self.changes
     }
 
-    /// Replaces the key's outbox, if the edit is written.
+    /// Replaces the key's unpublished change events. This takes effect only if the edit changes something else too.
     pub fn set_outbox(&mut self, events: &Vec<Event>) {
         self.state.set_outbox(events);
     }
@@ -135,7 +139,7 @@ impl<'a> VersionEdit<'a> {
         self.context.removals_max
     }
 
-    /// Sets what a retry of the same invocation is told.
+    /// Sets the answer that the client gets if it retries the same request.
     pub fn set_answer(&mut self, answer: Vec<u8>) {
         self.answer = answer;
     }
@@ -146,19 +150,19 @@ impl<'a> VersionEdit<'a> {
         self.state.versions().newest.is_some_and(|it| it.id == id)
     }
 
-    /// Reads the rows of several versions in one round trip.
+    /// Asks for the rows of several versions at once, so that they are read in one round trip.
     ///
     /// # Errors
-    /// Those that have not been read.
+    /// [`Missing`], with the rows that have not been read yet.
     pub fn prefetch(&self, ids: impl IntoIterator<Item = Ballot>) -> Result<(), Missing> {
         let body = BodyNeed::None;
         self.require(ids.into_iter().map(|id| RowRead { id, body }))
     }
 
-    /// Reads everything that [`Self::amend`] needs in one round trip.
+    /// Asks for all the rows that [`Self::amend`] needs at once, so that they are read in one round trip.
     ///
     /// # Errors
-    /// The rows that have not been read.
+    /// [`Missing`], with the rows that have not been read yet.
     pub fn prefetch_to_amend(&self, id: Ballot) -> Result<(), Missing> {
         if !self.state.keeps_row(id) {
             return Ok(());
@@ -171,15 +175,15 @@ impl<'a> VersionEdit<'a> {
         self.require(others.chain([RowRead { id, body }]))
     }
 
-    /// A state whose newest version is `id`, or `None` if that version does not exist.
+    /// Returns version `id`, as a state that has it as the newest version. Returns `None` if the version does not exist.
     ///
     /// # Errors
-    /// Its row, if that has not been read.
+    /// [`Missing`] if the version's row has not been read yet.
     pub fn version(&mut self, id: Ballot) -> Result<Option<KeyState>, Missing> {
         Ok(self.kept_version(id)?.filter(|_| !self.state.hides(id)))
     }
 
-    /// The same for a version that may be hidden.
+    /// Like [`Self::version`], but also finds a hidden version: one that was deleted, but is kept for a snapshot.
     ///
     /// # Errors
     /// As [`Self::version`].
@@ -190,15 +194,17 @@ impl<'a> VersionEdit<'a> {
         self.prefetch([id])?;
         let row = self.found(id).and_then(|row| row.state.clone());
         let version = self.state.resolve_kept_row(id, row);
-        // A rival has probably replaced the null version since the Prepare. Only a chosen write proves that there is none.
+        // If the key names a null version whose row is gone, another writer has probably replaced it since our Prepare. Force a
+        // write, because only its success proves that there is no null version.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
     }
 
-    /// Replaces the object of a version. If `head` is inline, its body stays. Does nothing if the version is gone.
+    /// Replaces the head of a version. If `head` describes an inline body, the version keeps its inline bytes. Does nothing if
+    /// the version is gone.
     ///
     /// # Errors
-    /// Rows that have not been read. The inner error is the lock that forbids the change.
+    /// [`Missing`] if rows have to be read first. The inner error is the object lock that forbids the change.
     pub fn amend(&mut self, id: Ballot, head: ObjectHead) -> Result<Result<(), Held>, Missing> {
         self.prefetch_to_amend(id)?;
         let Some(before) = self.kept_version(id)? else {
@@ -209,7 +215,9 @@ impl<'a> VersionEdit<'a> {
         if let Err(held) = after.keep_lock(&before, self.context.now_ms) {
             return Ok(Err(held));
         }
-        // Lifecycle rules, which free full disks, expire an older version only once its replication is recorded.
+
+        // Let the replication state grow even on full disks. Lifecycle rules free space, but they expire an older version only
+        // once its replication is recorded.
         let (old, exempt) = (
             before.head.as_deref(),
             Some(ExtensionTag::REPLICATION_STATE),
@@ -220,11 +228,13 @@ impl<'a> VersionEdit<'a> {
             let after = after.head.as_deref().cloned();
             self.changes.push(VersionChange { before, after });
         }
+
         if self.is_newest(id) {
             self.state = after;
         } else if !self.context.may_override {
             self.is_in_place = true;
-            // Even if the row has the change already: its writer may have failed, and a rival may yet overwrite it.
+            // Write the row even if it has the change already. The proposal that wrote it may have failed, and then another
+            // writer may still overwrite it.
             self.write_row(id, &after)?;
         } else if differs {
             self.copy_amendments(Some(id))?;
@@ -237,7 +247,8 @@ impl<'a> VersionEdit<'a> {
         Ok(Ok(()))
     }
 
-    /// Hides the row `id` until a version is inserted there. That ends an earlier reservation, whose row is then removed.
+    /// Reserves the row `id` for a version that is about to be inserted. Until then, the row does not count as a version. A key
+    /// has only one reservation, so the row of an earlier one is removed.
     pub fn reserve(&mut self, id: Ballot) {
         let (mut merges, mut overrides) = (self.state.merges(), self.state.overrides());
         if let Some(abandoned) = merges.reserved.replace(id).filter(|it| *it != id) {
@@ -260,17 +271,21 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// Brings rows up to date, so that the key's value can forget them. Returns whether it can forget any.
+    /// Applies the removals and changes that the key's value records to the versions' rows, so that the value can drop those
+    /// records. Returns whether it can drop any.
     pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
-        // A very full disk takes the current body only with a removal, so the tidied value could end up on a minority.
+        // Wait for free space if the key has a current version. A very full disk accepts that version's body again only as part
+        // of a removal, so the tidied value could end up on a minority.
         self.needs_room = self.state.versions().newest.is_some();
         self.is_changed = !self.state.removed_versions().is_empty();
         self.copy_amendments(None)?;
         Ok(self.is_changed)
     }
 
-    /// Tidies the key even on full disks, and if `id` is the newest version, overwrites the row that it has left. A tombstone would
-    /// hide the version from readers that still take it for an older one. The edit must change nothing else.
+    /// Brings the row of version `id` up to date, by tidying the key even on full disks. The edit must change nothing else.
+    ///
+    /// If `id` is the newest version, its leftover row is overwritten with a fresh copy. A tombstone would hide the version from
+    /// readers that still take it for an older one.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         self.copy_if_newest(id);
         self.is_changed = true;
@@ -298,11 +313,13 @@ impl<'a> VersionEdit<'a> {
         self.is_changed = true;
     }
 
-    /// The write, or `None` if nothing has changed. Rows of versions that earlier proposals removed become tombstones.
+    /// Returns the write to propose, or `None` if nothing has changed. The write also turns the rows of versions that earlier
+    /// proposals removed into tombstones.
     pub(super) fn finish<R>(mut self) -> Option<Change<KeyState, R>> {
         if !self.is_changed {
             return None;
         }
+
         let earlier = self.seen.state.map(KeyState::removed_versions);
         let earlier = earlier.unwrap_or_default();
         let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
@@ -318,6 +335,7 @@ impl<'a> VersionEdit<'a> {
         self.rows
             .extend(alias_tombstones(self.context.key, &self.state));
         self.state.set_removed_aliases(self.removed_aliases);
+
         Some(Change::WriteBehind {
             rows: self.rows,
             is_in_place: self.is_in_place,
@@ -330,7 +348,7 @@ impl<'a> VersionEdit<'a> {
         })
     }
 
-    /// The rows of the versions that earlier proposals have amended.
+    /// Returns the reads for the rows of all versions that earlier proposals have amended, apart from `except`.
     fn amended_except(&self, except: Option<Ballot>) -> Vec<RowRead> {
         let overrides = self.seen.state.map(KeyState::overrides).unwrap_or_default();
         let ids = overrides.amended().map(|(id, _)| id);
@@ -342,8 +360,9 @@ impl<'a> VersionEdit<'a> {
         ids.into_iter().map(|id| RowRead { id, body }).collect()
     }
 
-    /// Moves the amendments of earlier proposals from the key's value to their rows. One whose inline body cannot be read stays:
-    /// its row is written only with the body, which a replica that is away may still have.
+    /// Moves the amendments of earlier proposals from the key's value to their versions' rows. An amendment stays if its
+    /// version's inline body cannot be read. Writing the row without the body would destroy it, although an offline replica may
+    /// still have it.
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
         for read @ RowRead { id, .. } in self.amended_except(except) {
             self.require([read])?;
@@ -393,7 +412,7 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// The latest read of a row.
+    /// Returns the result of the latest read of version `id`'s row, if it has been read.
     fn found(&self, id: Ballot) -> Option<&'a FoundRow> {
         self.seen.rows.iter().rfind(|row| row.id == id)
     }

@@ -1,4 +1,5 @@
-//! Removes or hides a version, as its lock and the snapshots allow, and finds the one that takes its place. Pure.
+//! Removes or hides a version, as far as its object lock and the bucket's snapshots allow, and finds the version that takes its
+//! place. No IO.
 
 use super::{Missing, VersionChange, VersionEdit, with_body};
 use crate::InlineBody;
@@ -14,24 +15,27 @@ use ringfort_types::versions::Predecessor;
 /// What a removal does with a version that a snapshot holds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfHeld {
-    /// Nothing.
+    /// Refuse to remove the version.
     Refuse,
-    /// The version leaves the key, and its row stays. It needs feature level 5, and the edit must not have promoted the version.
+    /// Hide the version: it disappears from its key, but its row stays for the snapshot. This needs feature level 5, and the same
+    /// edit must not have made the version current.
     Hide,
-    /// Removes a delete marker that covers nothing: no snapshot shows the key either way.
+    /// Remove the version anyway if it is a delete marker with no version below it. Snapshots show no object for the key either
+    /// way.
     DropLoneMarker,
 }
 
 impl VersionEdit<'_> {
-    /// Removes a version, unless it is gone. If it is the newest, the one before it takes its place.
+    /// Removes a version, if it still exists. If it is the newest, the next older version becomes current.
     ///
     /// # Errors
-    /// What has not been read. The inner error is the lock or snapshot that forbids the removal.
+    /// [`Missing`] if something has to be read first. The inner error is the object lock or snapshot that forbids the removal.
     pub fn remove(&mut self, id: Ballot) -> Result<Result<(), Held>, Missing> {
         self.remove_or(id, IfHeld::Refuse)
     }
 
-    /// As [`Self::remove`], but a snapshot need not forbid it. A lock always does.
+    /// Like [`Self::remove`], but `if_held` decides what happens to a version that a snapshot holds. An object lock always
+    /// forbids the removal.
     ///
     /// # Errors
     /// As [`Self::remove`].
@@ -39,6 +43,7 @@ impl VersionEdit<'_> {
         let Some(version) = self.version(id)? else {
             return Ok(Ok(()));
         };
+
         let head = version.head.as_ref();
         let mut lock = head.map(|it| lock(&it.extensions)).unwrap_or_default();
         if self.context.bypasses_governance {
@@ -48,6 +53,8 @@ impl VersionEdit<'_> {
             Ok(ended_ms) => ended_ms,
             Err(held) => return Ok(Err(held)),
         };
+
+        // If a snapshot holds the version, hide it or refuse.
         let stamp = match self.is_newest(id) {
             true => version.stamp().current(),
             false => version.stamp(),
@@ -59,6 +66,8 @@ impl VersionEdit<'_> {
             (Some(_), Some(now)) if if_held == IfHeld::Hide => self.hide(id, stamp, now),
             (Some(snapshot), _) => return Ok(Err(Held::Snapshot(snapshot))),
         }
+
+        // If the newest version goes, the next older one moves into the key's value.
         self.state.record_removal(&version, self.context.now_ms);
         let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
         let mut merges = self.state.merges();
@@ -78,19 +87,21 @@ impl VersionEdit<'_> {
         } else {
             (None, self.predecessor_without(id, &version))
         };
+
         let mut change = versions.remove(id, promoted);
         change.next.removed.take_if(|_| holder.is_some());
         if let Some(earlier) = change.drops {
             overrides.remove(earlier);
         }
         if change.next.newest.is_none() {
-            // Any extension would keep the tombstone from being collected.
+            // The key becomes a tombstone. Clear these extensions, because they would keep it from being collected.
             if let Some(reserved) = std::mem::take(&mut merges).reserved {
                 overrides.remove(reserved);
             }
             let extensions = &mut self.state.extensions;
             extensions.set_bytes(ExtensionTag::COPY_CURSORS, None);
         }
+
         self.state.set_merges(&merges);
         self.state.set_versions(change.next);
         self.state.set_overrides(overrides);
@@ -112,10 +123,11 @@ impl VersionEdit<'_> {
         self.state.set_hidden(&hidden);
     }
 
-    /// Removes a hidden version, unless a snapshot holds it. That is no event. Returns its size if it did.
+    /// Removes a hidden version for good, unless a snapshot still holds it. This causes no change event. Returns the version's
+    /// size if it was removed.
     ///
     /// # Errors
-    /// Its row, if that has not been read.
+    /// [`Missing`] if the version's row has not been read yet.
     pub fn free(&mut self, id: Ballot) -> Result<Option<u64>, Missing> {
         let (mut hidden, mut overrides) = (self.state.hidden(), self.state.overrides());
         if (hidden.stamp(id)).is_none_or(|it| self.holder(id, it).is_some()) {
@@ -132,17 +144,18 @@ impl VersionEdit<'_> {
         Ok(Some(size))
     }
 
-    /// Whether a version is the newest, and a delete marker with no row below it, hidden or not.
+    /// Whether version `id` is the key's newest, is a delete marker, and has no version below it, not even a hidden one.
     ///
     /// # Errors
-    /// What has not been read.
+    /// [`Missing`] if something has to be read first.
     pub fn is_lone_marker(&mut self, id: Ballot) -> Result<bool, Missing> {
         let covers_hidden = self.state.hidden().ids().any(|it| it < id);
         let is_marker = self.is_newest(id) && self.state.is_marked();
         Ok(is_marker && !covers_hidden && self.second_newest()?.is_none())
     }
 
-    /// The oldest snapshot that holds a version, and no hidden one above it.
+    /// Returns the oldest snapshot that holds a version. A snapshot that holds a newer hidden version shows that instead, and
+    /// does not count. If the operation's list of snapshots is outdated, assumes that the latest snapshot holds the version.
     fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
         let (snapshots, latest) = (self.context.snapshots, self.context.latest_snapshot);
         if snapshots.last().copied() != latest {
@@ -155,7 +168,7 @@ impl VersionEdit<'_> {
     /// The version that becomes current if the newest one is removed.
     ///
     /// # Errors
-    /// What has not been read.
+    /// [`Missing`] if something has to be read first.
     pub fn second_newest(&mut self) -> Result<Option<KeyState>, Missing> {
         // Starting at the predecessor skips the tombstones of all versions that were removed in between.
         let inserted = self.state.merges().inserted;
@@ -172,6 +185,8 @@ impl VersionEdit<'_> {
         {
             return Ok(Some(version));
         }
+
+        // There is no usable predecessor, so a listing has to find the next version.
         let listed = self
             .context
             .listed
@@ -191,7 +206,7 @@ impl VersionEdit<'_> {
         }
     }
 
-    /// The newest version's predecessor once an older version is removed.
+    /// Returns what the newest version should record as its predecessor, once the older version `id` is removed.
     fn predecessor_without(&self, id: Ballot, version: &KeyState) -> Option<Predecessor> {
         let mut own = self.state.predecessor()?;
         if own.id == Some(id) {
