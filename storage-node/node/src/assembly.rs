@@ -37,10 +37,10 @@ use tokio::sync::watch;
 /// Why a node cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Its own folder, or the folder of a disk.
+    /// The node's own folder, or the folder of a disk, cannot be used.
     #[error(transparent)]
     Folder(#[from] FileError),
-    /// Its disks.
+    /// The node's disks cannot be opened.
     #[error(transparent)]
     Disks(#[from] NodeStartError),
 }
@@ -51,13 +51,15 @@ pub struct OpenNode {
     node: Arc<Node>,
     folder: PathBuf,
     acceptor: Arc<ControlAcceptor>,
-    /// Whether the folder is on the file system of a disk.
+    /// Whether the node's folder is on the same file system as one of its disks.
     shares_device: bool,
 }
 
 impl OpenNode {
-    /// Opens a node; `folder` is the node's own, `layouts` belongs to its process. Blocks, as [`Node::open`]. Call it before
-    /// there is a layout: a member of the control set that is not open by then has lost its promises.
+    /// Opens a node in its `folder`. `layouts` is shared by the whole process. Blocks, like [`Node::open`].
+    ///
+    /// Call this before the process gets its first layout. If a node votes on layouts and is first opened after that, it is
+    /// taken to have lost its promises.
     ///
     /// # Errors
     /// As [`Node::open`], and if a folder cannot be used.
@@ -140,35 +142,35 @@ pub struct Options {
 
 /// How a process reaches the other processes of its cluster.
 pub struct Others {
-    /// Carries requests to them.
+    /// Carries requests to the other processes.
     pub transport: Arc<dyn Transport>,
     /// Tells the transport the address of a node that is not in a layout yet.
     pub introduce: Introduce,
     /// Asks an address for a newer layout.
     pub ask_layout: AskLayout,
-    /// Addresses known from the start.
+    /// The addresses of other processes that are known at startup.
     pub seeds: Vec<String>,
     /// Where the others reach this process.
     pub own_address: String,
-    /// The address that it has left for good, according to an operator.
+    /// This process's former address, if an operator has declared that it has moved for good.
     pub moved_from: Option<String>,
-    /// Whether a gateway in this process watches the nodes.
+    /// Whether a gateway in this process already pings the cluster's nodes. If not, the assembly starts a job for that.
     pub is_watched: bool,
 }
 
-/// How nodes admit members.
+/// What a node needs to admit new processes to the cluster.
 pub struct Admitting {
-    /// The bootstrap node's authority, for nodes that join before there is a layout.
+    /// Admits the nodes that join before the cluster has a layout. Only the node that founds the cluster has it.
     pub authority: Option<Arc<Authority>>,
     /// The cluster's certificate authority, if the node already holds it.
     pub held: Option<Arc<CertificateAuthority>>,
-    /// The SHA-256 of its certificate.
+    /// The SHA-256 of the certificate authority's certificate.
     pub authority_sha256: [u8; 32],
     /// The SHA-256 of the admin token.
     pub admin_token_hash: [u8; 32],
-    /// Decides whether a token may be used.
+    /// Decides whether a join token may be used.
     pub claim: ClaimToken,
-    /// Whether a join is a retry.
+    /// Tells whether a request to join repeats an earlier one.
     pub is_claimed: IsClaimed,
 }
 
@@ -190,9 +192,9 @@ pub struct Started {
     pub service: Arc<dyn Service>,
     /// Admits new members.
     pub admission: Option<Arc<Admission>>,
-    /// The recoveries that it has accepted or heard of.
+    /// The forced recoveries (`unsafe-recover`) that the node has accepted or heard of.
     pub recovery: Arc<RecoveryStore>,
-    /// Its background jobs. Each runs in its own task until the process ends.
+    /// The node's background jobs. Run each in its own task until the process ends.
     pub jobs: Vec<BoxFuture<()>>,
 }
 
@@ -214,6 +216,7 @@ impl Assembly {
                 Arc::clone(&others.introduce),
             ),
         };
+
         let acceptors = nodes.iter().map(|node| Arc::clone(&node.acceptor));
         let plane = ControlPlane::new(
             Arc::clone(&options.layouts),
@@ -229,6 +232,7 @@ impl Assembly {
             options.environment.clone(),
             options.coordinator.clone(),
         ));
+
         Ok(Self {
             options,
             local,
@@ -245,7 +249,7 @@ impl Assembly {
         &self.coordinator
     }
 
-    /// Recovers without a majority, if an operator asks for it.
+    /// Returns the service behind `unsafe-recover`, with which an operator revives a cluster that has lost a majority.
     #[must_use]
     pub fn recoverer(&self) -> Recoverer {
         Recoverer {
@@ -269,12 +273,14 @@ impl Assembly {
     ) -> Result<Started, FileError> {
         let recovery = RecoveryStore::open(&open.folder, Arc::clone(&self.options.layouts))?;
         let recovery = Arc::new(recovery);
+
         let mut jobs = self.jobs_of(&open.node, stops);
         if let Some(arrival) = self.arrival(open.node.id()) {
             open.acceptor.set_arrival(arrival.clone());
             open.node.set_arrival(arrival.clone());
             jobs.push(self.announce_arrival(&open.node, arrival, stops));
         }
+
         let authority = admitting.as_ref().and_then(|by| by.authority.clone());
         let keyring = Arc::new(Keyring::new(
             &open.folder,
@@ -285,6 +291,7 @@ impl Assembly {
         let mut service = ControlService::new(open.node.clone(), authority)
             .with_keyring(keyring)
             .with_control(self.door(&open, &recovery));
+
         let admission = admitting.map(|by| Arc::new(self.admission(&open, by)));
         if let Some(admission) = &admission {
             service = service.with_admission(Arc::clone(admission));
@@ -297,6 +304,7 @@ impl Assembly {
                 move |stops| Arc::clone(&admission).keep(Arc::clone(&transport), stops),
             ));
         }
+
         let service: Arc<dyn Service> = Arc::new(service);
         self.local.insert(open.node.id(), Arc::clone(&service));
         Ok(Started {
@@ -316,7 +324,8 @@ impl Assembly {
         })
     }
 
-    /// Fails with a sentence if the node would displace one that still runs. Await it before any job runs, or the node serves.
+    /// Fails with a message for the operator if this node would take the place of a node that is still running. Await this
+    /// before the node runs any job or serves any request.
     #[must_use]
     pub fn check_alone(&self, node: NodeId) -> BoxFuture<Result<(), String>> {
         let ask = self
@@ -373,6 +382,7 @@ impl Assembly {
                 Arc::clone(&self.horizons).keep_up(stops)
             }),
         ];
+
         if let Some(others) = self.options.others {
             jobs.push(follow_layout_job(
                 &runner,
@@ -393,7 +403,7 @@ impl Assembly {
         jobs
     }
 
-    /// Handles a node's requests about the layout.
+    /// Builds the handler for the requests about the layout that a node receives.
     fn door(&self, open: &OpenNode, recovery: &Arc<RecoveryStore>) -> ControlDoor {
         let layouts = &self.options.layouts;
         ControlDoor {
@@ -458,6 +468,7 @@ impl Assembly {
         )
         .with_arrival(self.arrival(node.id()))
         .with_view(node.conductor_view());
+
         let runner = self.coordinator.jobs().for_node(node.id());
         let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
         let (announced, monitored) = (Arc::clone(node), Arc::clone(node));

@@ -5,7 +5,8 @@ use ringfort_engine::budget::{Account, Share};
 use ringfort_wire::message::Request;
 use ringfort_wire::transport::Lane;
 
-/// The size of a share now, in percent. It grows with the operator's floor.
+/// Returns a function that tells what percentage of a disk's time this kind of background work may use at the moment. That is
+/// 100 while clients are idle. Otherwise it scales with the configured minimum rate of background work.
 pub(crate) fn percent_of(
     share: Share,
     coordinator: &Coordinator,
@@ -25,7 +26,8 @@ pub(crate) fn routine<F: Future>(by: &Coordinator, job: F) -> impl Future<Output
     Account::scope(Share::Routine, percent_of(Share::Routine, by), job)
 }
 
-/// The share that pays for the request which is being handed over. A client may be waiting for any other.
+/// Returns the background budget that is charged for the request being received. Returns `None` if the request must not be
+/// throttled, because a client may be waiting for it.
 pub(crate) fn share_of(request: &Request) -> Option<Share> {
     use Request::*;
     match (request, Lane::current()) {

@@ -1,7 +1,8 @@
-//! At startup, a disk asks the control set whether it is the newest copy of itself, and votes once that is confirmed.
+//! At startup, a disk asks the control set (the nodes that decide the layout) whether it is the newest copy of itself. It votes
+//! only once that is confirmed.
 //!
-//! An old copy ends all its identities and starts over: it copies its partitions from the others and keeps its chunks. If the
-//! others cannot do without it, it takes no action and reports the problem.
+//! An old copy, such as a rolled-back snapshot, gives up all its votes and copies its partitions from the other disks again,
+//! keeping only its chunks. If too few other disks hold its data, it changes nothing and reports the problem.
 
 use crate::node::Node;
 use crate::replica::DiskReplica;
@@ -26,7 +27,7 @@ const QUIET_TRIES: usize = 6;
 /// The pause after a refusal that needs an operator's action.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Keeps asking, and returns once the node's disk may vote.
+/// Asks the cluster to confirm that `disk` is the newest copy of itself. Retries until the disk may vote.
 pub(crate) async fn claim_disk(
     node: &Node,
     disk: &DiskReplica,
@@ -36,6 +37,7 @@ pub(crate) async fn claim_disk(
     let mut given_up = None;
     let mut turn = 0_usize;
     let mut was_told = false;
+
     loop {
         let named = layouts.wait_for(|layout| {
             let layout = layout.as_ref();
@@ -46,13 +48,14 @@ pub(crate) async fn claim_disk(
             return std::future::pending().await;
         };
         let Some(layout) = layout else { continue };
+
         let (control, _) = layout.control_ids();
-        // The first member that answers decides for all disks that ask at the same time.
+        // All disks try the nodes in the same order, so that one node can decide their claims together.
         let asked = control[turn % control.len()];
         match ask((node.id(), disk), transport, asked, given_up).await {
             Ok((taken_at, ClaimAnswer::Taken)) => {
-                // The disk votes only once its own node has the layout that confirms this start. Any layout that a recovery may
-                // use then includes the start.
+                // Wait until this node has the layout that confirms the start. If a forced recovery later builds on this node's
+                // layout, it then knows about the start.
                 layout_from(&mut layouts, taken_at).await;
                 if finish(disk, taken_at).await {
                     return;
@@ -60,7 +63,8 @@ pub(crate) async fn claim_disk(
                 return std::future::pending().await;
             }
             Ok((_, ClaimAnswer::Unknown)) => {
-                // An older release does not know that an heir may claim its predecessor's disks.
+                // Try another node. One that runs an older release does not let a reinstalled node claim its predecessor's
+                // disks.
                 turn = turn.wrapping_add(1);
                 tokio::time::sleep(PAUSE).await;
             }
@@ -74,7 +78,8 @@ pub(crate) async fn claim_disk(
                     version, horizon, ..
                 },
             )) => {
-                // Refused even after giving up its identities: another claim came first, or the layout has changed.
+                // The disk has already given up its votes and was refused again, because another claim came first or the layout
+                // has changed. Pause before repeating.
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -157,7 +162,8 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     false
 }
 
-/// Ends an old copy's identities up to that layout version; `None` if that fails.
+/// Makes an old copy of a disk give up every vote that it had up to layout `version`. Returns that version, or `None` on
+/// failure.
 async fn reset_old_copy(
     disk: &DiskReplica,
     layout: &Layout,

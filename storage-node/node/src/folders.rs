@@ -1,10 +1,12 @@
 //! Decides at startup which folders hold a node's disks. Folders inside the node's own folder move with it.
 //!
-//! Guarantees: a folder that held a disk and is now empty or missing never counts as a new disk, unless an operator puts a file
-//! [`NEW_DISK`] in it. That file applies to one disk, until the layout names it, and only while it is visible: an unmounted file
-//! system shows none. A disk that is not in the layout is never mistaken for the missing one: a failed start may have created it
-//! under a mount point. A disk that others depend on is never given up silently. For what happens to the layout when a disk is
-//! new, see `entries`.
+//! If a folder held a disk and is now empty or missing, its file system may just be unmounted. So it counts as a new disk only
+//! if an operator puts a file [`NEW_DISK`] in it. That file is removed once the new disk is in the layout, and an unmounted
+//! file system hides it.
+//!
+//! A disk that is not in the layout is never mistaken for the missing one, because a failed start may have created it under the
+//! mount point. A disk whose data is still needed is never given up silently. For what happens to the layout when a disk is
+//! new, see `entries` in `cluster/control`.
 
 use ringfort_control::file;
 use ringfort_engine::Engine;
@@ -30,14 +32,14 @@ pub enum Held {
     Unknown,
 }
 
-/// A disk of the node that the layout counts on.
+/// A disk of this node that is in service according to the layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountedOn {
     /// The disk.
     pub id: DiskId,
-    /// Whether enough other disks hold its data.
+    /// Whether enough other disks hold this disk's data.
     pub can_be_lost: bool,
-    /// A storage class for which it holds the only replicas.
+    /// A storage class for which this disk holds the only replicas, if there is one.
     pub single_copies: Option<ClassName>,
 }
 
@@ -45,17 +47,17 @@ pub struct CountedOn {
 pub struct DiskFolders<'a> {
     /// The node's own folder.
     pub data: &'a Path,
-    /// The folders named at this start.
+    /// The disk folders that the operator has given for this start.
     pub named: &'a [PathBuf],
-    /// The folders of earlier starts.
+    /// The disk folders that the node used at earlier starts.
     pub remembered: &'a [PathBuf],
-    /// Where the node's own folder was then. Earlier releases did not record it.
+    /// Where the node's own folder was when `remembered` was recorded. Earlier releases did not record this.
     pub data_then: Option<&'a Path>,
-    /// Whether other disks have replicas of a disk's data, so that starting without it is of use.
+    /// Whether data is replicated across disks. Only then is it useful to start while a disk is missing.
     pub is_replicated: bool,
-    /// The disks that the layout counts on.
+    /// The disks of this node that are in service according to the layout.
     pub counted_on: Vec<CountedOn>,
-    /// Whether the layout names a disk, counted on or not.
+    /// Tells whether the layout lists a disk at all, in service or not.
     pub is_known: &'a dyn Fn(DiskId) -> bool,
     /// Inspects a folder.
     pub look: &'a dyn Fn(&Path) -> Held,
@@ -66,7 +68,7 @@ pub struct DiskFolders<'a> {
 /// Why a node refuses to start with these folders.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FoldersError {
-    /// A folder of an earlier start is not named.
+    /// The operator has left out a disk folder that the node used before.
     #[error(
         "this node also has the disk folder {}: name all of its folders with --disk, or leave the flag out",
         .0.display()
@@ -133,7 +135,7 @@ pub enum FoldersError {
 }
 
 impl DiskFolders<'_> {
-    /// The folders to open, starting with those of earlier starts.
+    /// Returns the disk folders to open, with those that the node used before first.
     ///
     /// # Errors
     /// If the choice would discard a disk.
@@ -150,10 +152,12 @@ impl DiskFolders<'_> {
             Some(_) if self.missing_from(self.named).is_empty() => self.named.to_vec(),
             Some(folder) => return Err(FoldersError::LeftOut(folder.clone())),
         };
+
         let missing = self.missing_from(&folders);
         let Some(disk) = missing.first() else {
             return Ok(folders);
         };
+
         let holds = |wanted: Held| move |folder: &&PathBuf| (self.look)(folder) == wanted;
         let awaited = self.awaited(&folders);
         let mut empty = had.iter().filter(holds(Held::Nothing));
@@ -164,7 +168,8 @@ impl DiskFolders<'_> {
                 disk: disk.id,
             });
         }
-        // A missing disk may be in a folder that cannot be read or is not mounted, or was replaced.
+
+        // Count the folders that could explain a missing disk: they are unreadable, unmounted or marked as a replacement.
         let explains = |folder: &&PathBuf| {
             (self.look)(folder) == Held::Unknown
                 || awaited.contains(folder)
@@ -184,6 +189,7 @@ impl DiskFolders<'_> {
                 disk: disk.id,
             });
         }
+
         let needed = missing.iter().find(|disk| !disk.can_be_lost);
         let new = folders.iter().find(holds(Held::NewDisk { is_lost: false }));
         let single = missing
@@ -202,7 +208,8 @@ impl DiskFolders<'_> {
         }
     }
 
-    /// Those of the chosen folders that held a disk and show none now. The node starts without them, if it has another disk.
+    /// Returns the `chosen` folders that used to hold a disk and are now empty or unreadable, if the node can start without
+    /// them and wait for their disks to return.
     #[must_use]
     pub fn awaited(&self, chosen: &[PathBuf]) -> Vec<PathBuf> {
         let has_disk = self.missing_from(chosen).len() < self.counted_on.len();
@@ -217,12 +224,12 @@ impl DiskFolders<'_> {
             .collect()
     }
 
-    /// Where the folders of earlier starts are now.
+    /// Returns the current paths of the disk folders that the node used before.
     fn earlier(&self) -> Vec<PathBuf> {
         let mut had = Vec::new();
         for folder in self.remembered {
             let now = self.found_now(folder);
-            // Two folders with the same name are still two disks.
+            // If two folders resolve to the same path, they are still two disks, so the second keeps its old path.
             had.push(if had.contains(&now) {
                 folder.clone()
             } else {
@@ -232,7 +239,7 @@ impl DiskFolders<'_> {
         had
     }
 
-    /// The disks that the layout counts on and that are in none of the folders.
+    /// Returns the node's disks that are in service but in none of these folders.
     fn missing_from(&self, folders: &[PathBuf]) -> Vec<CountedOn> {
         let held: Vec<Held> = folders.iter().map(|folder| (self.look)(folder)).collect();
         let mut missing = self.counted_on.clone();
@@ -240,7 +247,7 @@ impl DiskFolders<'_> {
         missing
     }
 
-    /// Where a folder of an earlier start is now.
+    /// Returns the current path of a remembered disk folder. If it was inside the node's own folder, it has moved with that.
     fn found_now(&self, folder: &Path) -> PathBuf {
         if let Some(then) = self.data_then {
             return match folder.strip_prefix(then) {
@@ -248,7 +255,8 @@ impl DiskFolders<'_> {
                 Err(_) => folder.to_owned(),
             };
         }
-        // It is unknown whether it was inside the node's folder. If it was, its disk is still there.
+        // An earlier release did not record the node's folder. So look for the disk inside the current one, under the same
+        // name.
         let Some(inside) = folder.file_name().map(|name| self.data.join(name)) else {
             return folder.to_owned();
         };
@@ -256,7 +264,8 @@ impl DiskFolders<'_> {
         let is_moved = match (there, here) {
             (Held::Disk(there), Held::Disk(here)) => there == here,
             (_, Held::Disk(_)) => true,
-            // A relative path whose base is no longer known.
+            // A relative path may have been given from another working directory, so assume that it was inside the node's
+            // folder.
             (Held::Nothing, _) => folder.is_relative(),
             _ => false,
         };
@@ -264,7 +273,8 @@ impl DiskFolders<'_> {
     }
 }
 
-/// The node's disks that a layout depends on: emptying one of them removes a copy.
+/// Returns the disks of `node` that are in service according to the layout. Emptying one of them would lose a copy of some
+/// data.
 #[must_use]
 pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
     let Some((layout, (index, _))) = layout.and_then(|layout| Some((layout, layout.node(node)?)))
@@ -302,12 +312,13 @@ pub fn look_into(folder: &Path) -> Held {
     {
         return nothing();
     }
+
     let Ok(disk) = OsDisk::open(folder) else {
         return Held::Unknown;
     };
     match Engine::id_in(&disk) {
         Some(id) => Held::Disk(id),
-        // Its creation was cut short.
+        // Creating a disk in this folder was interrupted, so the folder still counts as empty.
         None if Engine::exists(&disk) == Ok(false) => nothing(),
         None => Held::Unknown,
     }
@@ -324,7 +335,7 @@ fn says_lost(new_disk: &Path) -> bool {
     said.is_some_and(|said| said.trim_ascii() == b"lost")
 }
 
-/// Called once the layout names a folder's disk, which is then no longer new. Blocks.
+/// Removes the file that marks a folder as a new disk. Call this once the disk is in the layout. Blocks.
 pub(crate) fn forget_new_disk(folder: &Path) {
     if let Err(error) = file::remove(&folder.join(NEW_DISK)) {
         // Not fatal: the disk is healthy and keeps serving.

@@ -45,17 +45,17 @@ use tokio::time::Instant;
 /// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Its human-readable name.
+    /// The node's human-readable name.
     pub name: String,
-    /// The cluster that its disks must belong to.
+    /// The cluster that the node's disks must belong to.
     pub cluster: ClusterId,
-    /// The folders of its disks; an empty or missing folder becomes a new disk.
+    /// The folders of the node's disks. An empty or missing folder becomes a new disk, unless it is in `awaited`.
     pub disks: Vec<PathBuf>,
-    /// Those of them that may not be mounted. Nothing is written there until a disk of the layout appears.
+    /// The folders in `disks` that seem to be unmounted. The node writes nothing there until a disk of the layout appears.
     pub awaited: Vec<PathBuf>,
-    /// A folder on a faster device, in which each disk gets one for its index.
+    /// A folder on a faster device, in which each disk gets a subfolder for its index.
     pub index_dir: Option<PathBuf>,
     /// How far ahead of this node's clock a ballot may be, in milliseconds (default 500).
     pub max_clock_skew_ms: u64,
@@ -63,7 +63,7 @@ pub struct NodeConfig {
     pub engine: EngineOptions,
     /// How replicas are compared.
     pub sweep: SweepPace,
-    /// How much new members may copy.
+    /// The limits on bandwidth and memory for copying partitions to this node.
     pub join: JoinPace,
     /// How disks are scrubbed.
     pub scrub: ScrubPace,
@@ -82,7 +82,7 @@ pub enum NodeStartError {
     Disk {
         /// The folder.
         folder: String,
-        /// What is wrong with it.
+        /// What is wrong with the disk.
         error: EngineError,
     },
     /// A folder cannot be used.
@@ -90,7 +90,7 @@ pub enum NodeStartError {
     Folder {
         /// The folder.
         folder: String,
-        /// What is wrong with it.
+        /// What is wrong with the folder.
         message: String,
     },
     /// A disk is intact, but the folder of its index cannot be used.
@@ -103,7 +103,7 @@ pub enum NodeStartError {
     OtherCluster {
         /// The folder.
         folder: String,
-        /// The cluster that it belongs to.
+        /// The cluster that the disk belongs to.
         found: ClusterId,
         /// The cluster of this node.
         wanted: ClusterId,
@@ -130,7 +130,7 @@ struct Inner {
     conductor_view: Arc<ConductorView>,
     arrival: OnceLock<Arrival>,
     joins: Arc<Mutex<JoinTotals>>,
-    /// The coordinator for its repairs, set once the node runs.
+    /// The coordinator through which the node's repairs read and write. It is set once the node runs.
     coordinator: OnceLock<Arc<Coordinator>>,
     scrubs: Arc<Mutex<ScrubBoard>>,
     scrub_ordered: Notify,
@@ -149,8 +149,9 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens its disks in parallel, creating those whose folder is empty. Blocks: recovery reads the log. Does not wait for a
-    /// slow disk if the others, or the layout, can do without it for now: it serves once it is open.
+    /// Opens the node's disks in parallel, and creates a disk in each empty folder. Blocks while they recover from their logs.
+    ///
+    /// A node that is already in the layout does not wait long for a slow disk. That disk starts serving when it is open.
     ///
     /// # Errors
     /// If no disk can be opened, or one belongs to another cluster. One bad disk among good ones is reported by
@@ -177,6 +178,7 @@ impl Node {
         if config.disks.is_empty() {
             return Err(NodeStartError::NoDisk);
         }
+
         let every_ms = u64::try_from(config.scrub.every.as_millis()).unwrap_or(u64::MAX);
         let scrubs = Arc::<Mutex<ScrubBoard>>::default();
         let board = Arc::clone(&scrubs);
@@ -184,6 +186,7 @@ impl Node {
             let kept = kept_on(disk.engine());
             board.lock().load_saved(disk.id(), kept, every_ms);
         });
+
         let disks = Disks::open(open, &config, &environment, on_open, layout.clone())?;
         Ok(Arc::new(Self {
             inner: Arc::new(Inner {
@@ -228,14 +231,14 @@ impl Node {
         disks.map(|disk| disk.engine().clone()).collect()
     }
 
-    /// How many of its folders hold a disk that is not open, because opening failed or is slow.
+    /// Returns how many of the node's disks are not open, because opening failed or is slow.
     #[must_use]
     pub fn failed_folders(&self) -> usize {
         let slots = self.inner.disks.slots().iter();
         slots.filter(|slot| slot.disk().is_none()).count()
     }
 
-    /// The folders of its disks.
+    /// Returns the folders of the node's disks.
     #[must_use]
     pub fn folders(&self) -> &[PathBuf] {
         &self.inner.config.disks
@@ -269,7 +272,7 @@ impl Node {
         open.chain(failed).collect()
     }
 
-    /// Why each of those that take no writes does not.
+    /// Returns each disk that accepts no writes, with the reason.
     pub(crate) fn disk_faults(&self) -> Vec<(DiskId, DiskFault)> {
         let (disks, layout) = (&self.inner.disks, self.layout());
         let owner = |disk| Some(layout.as_ref()?.node_of(disk)?.id);
@@ -284,18 +287,18 @@ impl Node {
         open.chain(failed.map(|it| (id(it.0), it.1))).collect()
     }
 
-    /// What its sweeps have found and done since the node started.
+    /// Returns what the node's sweeps (comparisons with other replicas) have found and repaired since it started.
     #[must_use]
     pub fn sweep_totals(&self) -> SweepTotals {
         *self.inner.sweeps.lock()
     }
 
-    /// The sweep in progress, and any that are ordered.
+    /// Returns the status of the running sweep, and of those that an operator has requested.
     pub(crate) fn sweep_board(&self) -> &SweepBoard {
         &self.inner.sweep_board
     }
 
-    /// Where this process's conductor publishes its view.
+    /// Returns where the conductor, the job that drives repairs and moves, publishes its view of the cluster's health.
     #[must_use]
     pub fn conductor_view(&self) -> Arc<ConductorView> {
         Arc::clone(&self.inner.conductor_view)
@@ -305,13 +308,13 @@ impl Node {
         self.inner.config.max_clock_skew_ms
     }
 
-    /// What its new members have copied since the node started.
+    /// Returns how much the node's disks have copied for new partitions since the node started.
     #[must_use]
     pub fn join_totals(&self) -> JoinTotals {
         *self.inner.joins.lock()
     }
 
-    /// The progress and findings of its scrubs.
+    /// Returns the progress and findings of each disk's scrub.
     #[must_use]
     pub fn scrub_status(&self) -> Vec<DiskScrub> {
         let every = self.inner.config.scrub.every;
@@ -339,7 +342,7 @@ impl Node {
         StartScrubReply { passes }
     }
 
-    /// Records a gateway's report, to which this process's background work yields.
+    /// Records a gateway's report of client traffic. This process slows its background work while clients are active.
     pub(crate) fn note_traffic(&self, report: &ReportTrafficRequest) {
         let now_ms = self.inner.environment.now_ms();
         self.inner.traffic.lock().record(report, now_ms);
@@ -392,7 +395,7 @@ impl Node {
         self.inner.disks.iter().collect()
     }
 
-    /// The disks that are being opened, and respond.
+    /// Returns the disks that are still being opened, except for those that hang.
     pub(crate) fn disks_opening(&self) -> Vec<DiskId> {
         let slots = self.inner.disks.slots().iter();
         slots.filter_map(Slot::opening).collect()
@@ -423,7 +426,7 @@ impl Node {
         silences
     }
 
-    /// The jobs of its process; none until the node runs.
+    /// Returns the status of all background jobs in this process. The list is empty until the node runs.
     pub(crate) fn job_statuses(&self) -> Vec<JobStatus> {
         let coordinator = self.inner.coordinator.get();
         coordinator

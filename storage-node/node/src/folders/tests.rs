@@ -1,4 +1,4 @@
-//! A disk is found wherever its node's folder went, and none is thrown away because it is not there.
+//! Tests that a node finds its disks after its folder has moved, and never gives up a disk just because it is absent.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
@@ -16,16 +16,16 @@ struct Case<'a> {
     named: &'a [&'a str],
     remembered: &'a [&'a str],
     data_then: Option<&'a str>,
-    /// What lies where; nothing elsewhere.
+    /// What each folder holds. All other folders are empty.
     held: &'a [(&'a str, Held)],
 }
 
-/// The folders that a node opens with disks 1 and, if anybody speaks of it, 2; its own folder is `/now`.
+/// Returns the folders that a node opens if the layout counts on the given disks. The node's own folder is `/now`.
 fn chosen(case: &Case<'_>, counted_on: &[u128]) -> Result<Vec<String>, FoldersError> {
     chosen_where(case, counted_on, &[])
 }
 
-/// The same where somebody says that the disks in these folders are new. The layout names disks below 10.
+/// Like `chosen`, with the folders in `new` marked as new disks. The layout knows all disks with ids below 10.
 fn chosen_where(
     case: &Case<'_>,
     counted_on: &[u128],
@@ -42,7 +42,7 @@ fn chosen_where(
             .iter()
             .map(|id| CountedOn {
                 id: disk(*id),
-                // What nobody else holds.
+                // Disk 3 holds data that no other disk has.
                 can_be_lost: *id != 3,
                 single_copies: None,
             })
@@ -65,7 +65,8 @@ const NEW: Held = Held::NewDisk { is_lost: false };
 
 #[test]
 fn a_disk_inside_the_nodes_folder_goes_where_that_goes() {
-    // As this release remembers it, then as the one before did: by a path that was typed, from wherever that was.
+    // The first case is what this release records. Earlier releases recorded only the path as it was typed, which may be
+    // relative.
     for (remembered, data_then) in [
         ("/then/disk1", Some("/then")),
         ("/then/disk1", None),
@@ -79,7 +80,7 @@ fn a_disk_inside_the_nodes_folder_goes_where_that_goes() {
             held: &[("/now/disk1", ONE)],
         };
         assert_eq!(chosen(&case, &[1]).unwrap(), ["/now/disk1"], "{remembered}");
-        // A copy that stayed behind is not the node's any more.
+        // A copy of the disk that remains at the old path is ignored.
         let copied = Case {
             held: &[("/now/disk1", ONE), (remembered, ONE)],
             ..case
@@ -103,7 +104,7 @@ fn a_disk_elsewhere_stays_there() {
         };
         assert_eq!(chosen(&case, &[1, 2]).unwrap(), ["/now/disk1", "/mnt/b"]);
     }
-    // It has the name of the one inside, and is not mounted.
+    // An unmounted folder has the same name as the disk folder inside the node's own.
     let named_alike = Case {
         named: &[],
         remembered: &["n1/disk1", "/mnt/b/disk1"],
@@ -125,7 +126,7 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     let refusal = chosen(&case, &[1, 2]).unwrap_err().to_string();
     assert!(refusal.contains("/mnt/a is missing"), "{refusal}");
     assert!(refusal.contains("/mnt/a/new-disk"), "{refusal}");
-    // Named again, or beside a further one, it is missed all the same.
+    // The disk is still reported missing if its folder is given explicitly, along with an additional one.
     let named = Case {
         named: &["/mnt/a", "/mnt/b", "/mnt/c"],
         ..case
@@ -134,13 +135,13 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
         chosen(&named, &[1, 2]),
         Err(FoldersError::Gone { .. })
     ));
-    // Somebody says that it is new; or the layout has given the old one up.
+    // The node starts if the folder is marked as a new disk, or if the layout has given up the old disk.
     let said = Case {
         held: &[("/mnt/a", NEW), ("/mnt/b", TWO)],
         ..case
     };
     assert_eq!(chosen(&said, &[1, 2]).unwrap(), ["/mnt/a", "/mnt/b"]);
-    // The disk before was exchanged too, and the new one is not full yet.
+    // A disk cannot be replaced while too few others hold its data, as when an earlier replacement is still being filled.
     let refusal = chosen(&said, &[3, 2]).unwrap_err().to_string();
     assert!(refusal.contains("cannot be replaced now"), "{refusal}");
     let lost = Case {
@@ -149,7 +150,7 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     };
     assert_eq!(chosen(&lost, &[3, 2]).unwrap(), ["/mnt/a", "/mnt/b"]);
     assert_eq!(chosen(&case, &[2]).unwrap(), ["/mnt/a", "/mnt/b"]);
-    // A disk that cannot be read is not one that is gone.
+    // An unreadable disk does not count as missing.
     let unread = Case {
         held: &[("/mnt/a", Held::Unknown), ("/mnt/b", TWO)],
         ..case
@@ -157,7 +158,7 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     assert_eq!(chosen(&unread, &[1, 2]).unwrap(), ["/mnt/a", "/mnt/b"]);
 }
 
-/// It was made below the mount point of the right one.
+/// The unknown disk may have been created under the mount point while the right disk was unmounted.
 #[test]
 fn a_disk_that_the_layout_does_not_name_takes_no_place_in_silence() {
     let stranger = Held::Disk(disk(10));
@@ -173,10 +174,10 @@ fn a_disk_that_the_layout_does_not_name_takes_no_place_in_silence() {
         "{refusal}"
     );
     let both = ["/mnt/a", "/mnt/b"];
-    // Somebody says that it is new, and the layout does not name it yet; or nothing is missing.
+    // The unknown disk is accepted if its folder is marked as new, or if no disk is missing.
     assert_eq!(chosen_where(&case, &[1, 2], &["/mnt/b"]).unwrap(), both);
     assert_eq!(chosen(&case, &[1]).unwrap(), both);
-    // Another disk was replaced, or cannot be read.
+    // Another folder that is marked as new, or is unreadable, explains one missing disk but not two.
     for other in [NEW, Held::Unknown] {
         let explained = Case {
             held: &[("/mnt/a", other), ("/mnt/b", stranger)],
@@ -222,7 +223,7 @@ fn a_look_into_a_folder_makes_nothing_and_tells_a_disk() {
     assert_eq!(look_into(&folder), NEW);
     std::fs::write(folder.join("new-disk"), "lost\n").unwrap();
     assert_eq!(look_into(&folder), Held::NewDisk { is_lost: true });
-    // The power went while the new disk was made: it is made again.
+    // After a power cut during the disk's creation, the folder still counts as a new disk.
     std::fs::write(folder.join("anchor"), "").unwrap();
     assert_eq!(look_into(&folder), Held::NewDisk { is_lost: true });
     let os = Arc::new(OsDisk::open(&folder).unwrap());
@@ -259,7 +260,7 @@ fn a_node_starts_without_a_disk_if_it_has_another() {
     };
     for away in [Held::Nothing, Held::Unknown] {
         assert_eq!(awaited([away, TWO], &[1, 2]).unwrap(), remembered[..1]);
-        // The disk was given up, but its mount point is still no place for a new one.
+        // Even if the layout has given up the disk, no new one may be created in its bare mount point.
         assert_eq!(awaited([away, TWO], &[2]).unwrap(), remembered[..1]);
     }
     assert!(awaited([NEW, TWO], &[1, 2]).unwrap().is_empty());

@@ -1,4 +1,5 @@
-//! What a node's disks prove when it starts at a new address, or in another node's place.
+//! A node that starts at a new address, or in another node's place, may be a clone of a running node. This module checks
+//! whether its disks prove it genuine, by being confirmed as the newest copies.
 
 use super::Node;
 use crate::replica::DiskReplica;
@@ -7,18 +8,19 @@ use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_wire::message::DiskFault;
 
 impl Node {
-    /// Says where the node has started, if other processes reach it.
+    /// Records the address at which the node has started. Only called if the cluster has other processes.
     pub(crate) fn set_arrival(&self, arrival: Arrival) {
         self.inner.arrival.get_or_init(|| arrival);
     }
 
-    /// Whether the layout has another address or node in its place, so that it may be a copy of a live node.
+    /// Whether the layout still lists another address or another node in this node's place. Until that changes, this node may
+    /// be a clone of a running one.
     pub(crate) fn is_arriving(&self, layout: &Layout) -> bool {
         let former = self.inner.arrival.get().and_then(|it| it.former(layout));
         former.is_some()
     }
 
-    /// Why the node has not taken its place in the layout yet, and what helps.
+    /// Explains to an operator why the node has not taken its place in the layout yet, and what to do about it.
     #[must_use]
     pub fn arrival_advice(&self) -> Option<String> {
         let (arrival, layout) = (self.inner.arrival.get()?, self.layout()?);
@@ -30,7 +32,7 @@ impl Node {
         let proof = |disk: &DiskReplica| {
             let (_, entry) = layout.disk(disk.id())?;
             let counts = entry.standing == DiskStanding::In && layout.node_of(entry.id) == former;
-            // A recovery forgets the starts.
+            // A forced recovery erases the confirmed starts from the layout. In that case, rely on the disk's own status.
             let has_passed = entry
                 .boot
                 .map_or(disk.is_taken(), |it| it == disk.start().id());

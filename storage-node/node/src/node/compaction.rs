@@ -27,7 +27,8 @@ pub(crate) async fn make_room(disk: &DiskReplica) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// As for the choice of segments, the room to grow ends at twice the reserve.
+/// Returns how many bytes the disk's log can still grow. Twice the reserve is kept free, as when the engine picks segments to
+/// compact.
 fn room_of(disk: &DiskReplica) -> u64 {
     let kept = disk.engine().reserve_bytes().saturating_mul(2);
     disk.engine().free_bytes().saturating_sub(kept)
@@ -40,14 +41,16 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
         let (stats, room) = (disk.engine().stats(), room_of(disk));
         let limiter = match is_behind(stats.live_bytes + stats.garbage_bytes, room) {
             true => &unpaced,
-            // Clients may use up the room meanwhile.
+            // Wait only briefly for disk time, and then check again: clients may use up the free space meanwhile.
             false if timeout(RECHECK_EVERY, next_turn()).await.is_err() => continue,
             false => limiter,
         };
+
         let piece_bytes = limiter.piece(PIECE_BYTES) as u64;
         let pause_ms = match disk.compact(piece_bytes).await {
             Ok(done) if done.has_more => {
-                // A piece that copies little has scanned records or deleted a file instead.
+                // Charge at least a whole piece. A step that copied little has spent its time scanning records or deleting a
+                // file.
                 limiter.give_way(done.bytes_copied.max(piece_bytes)).await;
                 1
             }
@@ -60,7 +63,8 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
                     report::error(error);
                 }
                 report::pass_finished();
-                // Garbage that waits until room is needed must then go at once.
+                // The engine leaves some garbage until space is needed, and must then free it quickly. So poll more often if
+                // there is more garbage than room.
                 if stats.garbage_bytes > room && !has_failed {
                     500
                 } else {
@@ -72,7 +76,7 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
     }
 }
 
-/// Whether the log can grow by at most 1 %. Compaction begins at 2 % or sooner.
+/// Whether compaction has fallen behind: the log can grow by at most 1 %. Compaction starts while at least 2 % are left.
 fn is_behind(log_bytes: u64, room_bytes: u64) -> bool {
     room_bytes <= log_bytes / 100
 }

@@ -29,14 +29,14 @@ use tokio::sync::watch;
 /// Called for each opened disk before it becomes visible.
 pub(super) type OnOpen = Arc<dyn Fn(&DiskReplica) + Send + Sync>;
 
-/// The pause before a folder is tried again. It doubles after each failure with a disk that is there.
+/// The first pause before another attempt to open a folder. It doubles after each failure, unless the folder holds no disk.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(32);
 
 /// One folder, and the result of opening it.
 pub(super) struct Slot {
     folder: PathBuf,
-    /// Known before opening finishes, if the folder already held a disk.
+    /// The disk's id. If the folder already held a disk, the id is known before opening finishes.
     id: OnceLock<DiskId>,
     is_restored: OnceLock<bool>,
     disk: OnceLock<DiskReplica>,
@@ -55,18 +55,18 @@ impl Slot {
         self.failure.lock().clone()
     }
 
-    /// Whether the first attempt to open it has ended.
+    /// Whether the first attempt to open the disk has ended.
     fn is_settled(&self) -> bool {
         self.failure().is_some() || self.disk().is_some()
     }
 
-    /// The disk's id, while the first attempt to open it makes progress.
+    /// Returns the disk's id if the first attempt to open it is still running and does not hang.
     pub(super) fn opening(&self) -> Option<DiskId> {
         let is_busy = !self.is_settled() && self.watchdog.condition() == DiskCondition::Responsive;
         self.id.get().copied().filter(|_| is_busy)
     }
 
-    /// Advances its watchdog.
+    /// Advances the watchdog that detects when this disk hangs.
     pub(super) fn tick(&self) {
         if let Some(disk) = self.disk() {
             disk.engine().tick();
@@ -118,7 +118,8 @@ struct Opener {
 }
 
 impl Disks {
-    /// Opens all disks. Blocks until that is done, or until none of the remaining ones has finished for a long time.
+    /// Opens all disks, and blocks until that is done. A node that is already in the layout stops waiting when no further disk
+    /// has opened for a while.
     ///
     /// # Errors
     /// If none can be opened, or one belongs to another cluster.
@@ -150,6 +151,7 @@ impl Disks {
             },
             settled: watch::Sender::new(()),
         });
+
         if config.engine.is_driven_by_caller {
             for slot in &disks.slots {
                 disks.settle(slot, disks.opener.open(slot));
@@ -178,6 +180,7 @@ impl Disks {
             }
         }
         drop(told);
+
         loop {
             let next = match patience {
                 Some(patience) => heard.recv_timeout(patience),
@@ -189,13 +192,14 @@ impl Disks {
                 Err(RecvTimeoutError::Timeout) => break,
             }
         }
+
         for slot in self.slots.iter().filter(|slot| !slot.is_settled()) {
             let folder = slot.folder.display();
             tracing::warn!(%folder, "a disk is slow to open; serving without it until it is ready");
         }
     }
 
-    /// Blocks.
+    /// Tries once to open the folder with index `at`, and records the result. Blocks.
     fn try_open(&self, at: usize) {
         let slot = &self.slots[at];
         let opened = catch_unwind(AssertUnwindSafe(|| self.opener.open(slot)));
@@ -237,7 +241,7 @@ impl Disks {
         match outcome {
             Ok(disk) => {
                 tracing::info!(disk = %disk.id(), folder = %slot.folder.display(), "opened a disk");
-                // No attempt follows one that has succeeded.
+                // The results of `set` can be ignored, because a disk is opened successfully only once.
                 let _ = slot.id.set(disk.id());
                 drop(slot.disk.set(disk));
                 *slot.failure.lock() = None;
@@ -251,7 +255,8 @@ impl Disks {
         self.settled.send_replace(());
     }
 
-    /// The disk that belongs in the one awaited folder whose content is unknown, if the layout leaves no choice.
+    /// Infers the id of an unmounted disk. That works only if exactly one folder has no known disk, and exactly one of the
+    /// node's disks in the layout has not been found.
     pub(super) fn only_missing(&self) -> Option<DiskId> {
         let config = &self.opener.config;
         let mut unknown = self.slots.iter().filter(|slot| slot.id.get().is_none());
@@ -266,7 +271,7 @@ impl Disks {
         (is_awaited && unknown.next().is_none() && missing.next().is_none()).then_some(id)
     }
 
-    /// Whether the node may start.
+    /// Fails if the node must not start: a disk belongs to another cluster, or all disks have failed to open.
     fn judge(&self) -> Result<(), NodeStartError> {
         let failed = || self.slots.iter().filter_map(Slot::failure);
         let is_anothers =
@@ -297,7 +302,7 @@ impl Disks {
 
     async fn until(&self, is_so: impl Fn() -> bool) {
         let mut settled = self.settled.subscribe();
-        // The sender lives as long as this value.
+        // Waiting cannot fail, because `self` owns the sender.
         let _ = settled.wait_for(|()| is_so()).await;
     }
 
@@ -327,7 +332,8 @@ fn in_folder(folder: &Path, why: impl std::fmt::Display) -> NodeStartError {
 }
 
 impl Opener {
-    /// Refuses a folder that may be the bare mount point of a disk.
+    /// Checks that an absent disk is back in its folder. Otherwise the folder may be a bare mount point, which must stay
+    /// untouched.
     fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
         let layout = self.layouts.borrow().clone();
         let why = match slot
@@ -335,7 +341,7 @@ impl Opener {
             .watch(IoKind::Read, || look_into(&slot.folder))
         {
             Held::Disk(id) if layout.is_some_and(|it| it.disk(id).is_some()) => return Ok(()),
-            // Opening it says what is wrong.
+            // Go on, because the attempt to open the disk gives a more precise error.
             Held::Unknown => return Ok(()),
             Held::Disk(id) => {
                 format!("it holds disk {id}, which is not in the layout: restart the node")
@@ -352,7 +358,8 @@ impl Opener {
         Err(in_folder(&slot.folder, why))
     }
 
-    /// Opens a disk's folder in `--index-dir`. A rebuild may take days, so only an operator can say that an index is lost.
+    /// Opens the disk's subfolder of `--index-dir`, if that flag is set. If the index was moved there and is missing, this
+    /// fails until an operator declares it lost, because rebuilding it may take days.
     fn index_folder(
         &self,
         slot: &Slot,
@@ -368,6 +375,7 @@ impl Opener {
             }
             return Ok(None);
         };
+
         let folder = parent.join(id.to_string());
         let opened = slot.watchdog.watch(IoKind::Other, || {
             if is_moved && !folder.is_dir() && !says_new(parent) {
@@ -380,6 +388,7 @@ impl Opener {
             let opened = (self.open)(&folder).map_err(|error| error.to_string())?;
             self.claim_index(&folder, &slot.folder, id).map(|()| opened)
         });
+
         let away = |why| format!("cannot use the index folder {}: {why}", folder.display());
         opened
             .map(Some)
@@ -387,7 +396,8 @@ impl Opener {
             .map_err(NodeStartError::IndexAway)
     }
 
-    /// Notes where an index's disk is. A copy has its original's id, and must not replace that index.
+    /// Records in an index folder which disk folder it belongs to. Fails if it belongs to another copy of the disk: a copy has
+    /// the same id as its original, and must not overwrite the original's index.
     fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
         let (note, own) = (index.join("owner"), disk.as_os_str().as_encoded_bytes());
         let noted = file::read(&note).map_err(|error| error.to_string())?;
@@ -410,8 +420,10 @@ impl Opener {
         if !may_create {
             self.check_returned(slot)?;
         }
+
         let disk = slot.watchdog.watch(IoKind::Other, || (self.open)(folder));
         let disk = disk.map_err(|error| in_folder(folder, error))?;
+
         let fail = |error| NodeStartError::Disk {
             folder: name.clone(),
             error,
@@ -421,15 +433,17 @@ impl Opener {
             found,
             wanted: config.cluster,
         };
+
         let total_bytes = disk
             .total_bytes()
             .map_err(|error| in_folder(folder, error))?;
         let mut options = config.engine.clone().fitted_to(total_bytes);
         let boot = BootId(self.environment.random_id());
         options.boot = boot.0;
+
         let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
-                // An earlier attempt may have set it.
+                // An earlier attempt may have set these values already.
                 let _ = slot.id.set(id);
                 let _ = slot.is_restored.set(is_pending(folder).unwrap_or(false));
                 if cluster != config.cluster {
@@ -447,11 +461,13 @@ impl Opener {
             let engine = Engine::create(disk, id, config.cluster, options).map_err(fail)?;
             (engine, RecoveryReport::default())
         };
-        // Done last, so that nothing is written to a folder that another process is using.
+
+        // Record the start last, so that nothing is written to a folder that another process is using.
         let start = slot
             .watchdog
             .watch(IoKind::Other, || Start::note(folder, boot));
         let start = start.map_err(|error| in_folder(folder, error))?;
+
         let disk = DiskReplica::new(
             engine,
             report,

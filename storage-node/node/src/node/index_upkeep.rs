@@ -1,4 +1,5 @@
-//! The job that completes a disk's index: it counts stale sums, converts or moves the file, and builds stale lists.
+//! The background job that maintains a disk's index. It recounts outdated usage totals, converts or moves the index file, and
+//! rebuilds outdated secondary lists.
 
 use crate::replica::DiskReplica;
 use ringfort_engine::EngineError;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The pause between two pieces of the lists, so that checkpoints get their turn.
+/// The pause between two steps of rebuilding the index's secondary lists, so that checkpoints can run.
 const PAUSE: Duration = Duration::from_millis(100);
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 
@@ -29,6 +30,7 @@ pub(super) async fn keep_index(
         true => "move the index to --index-dir",
         false => "convert the index",
     };
+
     loop {
         note("count usage", disk.engine().count_sums().await);
         let level = level_of(&layouts.borrow());
@@ -41,6 +43,7 @@ pub(super) async fn keep_index(
             Err(_) => {}
         }
         note("rebuild the index's lists", build_lists(disk).await);
+
         report::pass_finished();
         let raised = async { layouts.wait_for(|it| level_of(it) != level).await.is_ok() };
         tokio::select! {

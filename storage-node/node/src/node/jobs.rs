@@ -33,14 +33,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// How long a stopping node spends on the deletions that wait.
+/// How long a stopping node may spend on its pending chunk deletions.
 const LAST_DELETIONS: Duration = Duration::from_secs(2);
-/// How long a disk may take to note that it has stopped.
+/// How long a stopping node waits for a disk to record its clean shutdown.
 const LAST_NOTE: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Follows the layout and maintains the disks until `shutdown` turns true. Run it once. Repairs propose through
-    /// `coordinator`. Boxed so that it is compiled once, here, and not in each program that runs a node.
+    /// Follows the layout and maintains the disks until `shutdown` turns true. Call this once. Repairs write through
+    /// `coordinator`.
+    ///
+    /// The future is boxed so that it is compiled once, here, and not in each program that runs a node.
     pub fn run(
         &self,
         transport: Arc<dyn Transport>,
@@ -61,9 +63,11 @@ impl Node {
         let id = self.id();
         coordinator.add_reporter(move |report| report.nodes.push(id));
         let jobs = coordinator.jobs().for_node(id);
+
         let (pace, disks) = (self.inner.config.join, &self.inner.disks);
         let ssds = disks.iter().filter(|it| !it.engine().does_seek());
-        // An SSD counts twice. Only the limits follow the disks: the floors also protect the network.
+        // The default rate limits grow with the number of disks, and an SSD counts twice. The rates that apply while clients
+        // are active (the floors) do not grow, because they also protect the network.
         let speed = (disks.slots().len() + ssds.count()) as u64;
         let limiter = |given: Option<u64>, per_disk: u64, weight| {
             let floor = coordinator.floor_under(given.unwrap_or(per_disk), per_disk);
@@ -73,7 +77,7 @@ impl Node {
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
-            // Durability outranks latency.
+            // Rebuilding lost replicas gets twice the minimum rate, because durability matters more than clients' latency.
             repair: limiter(pace.repair_bytes_per_s, 256 << 20, 2),
             balance: limiter(pace.balance_bytes_per_s, 64 << 20, 1),
             totals: Arc::clone(&self.inner.joins),
@@ -81,6 +85,7 @@ impl Node {
             window_bytes: pace.window_bytes,
             layouts: self.inner.layout.clone(),
         };
+
         let scrubber = Scrubber {
             coordinator: Arc::clone(&coordinator),
             environment: self.inner.environment.clone(),
@@ -102,6 +107,7 @@ impl Node {
             environment: self.inner.environment.clone(),
             pace: self.inner.config.garbage,
         };
+
         let disks = self.inner.disks.slots().iter().map(|slot| async {
             let disk = self.inner.disks.when_open(slot).await;
             let jobs = jobs.for_subject(disk.label());
@@ -136,6 +142,7 @@ impl Node {
         let has_index_dir = self.inner.config.index_dir.is_some();
         let coordinator = &joiner.coordinator;
         let upkeep = || keep_index(disk, self.inner.layout.clone(), has_index_dir);
+
         tokio::join!(
             jobs.supervise("claim-disk", || async {
                 claim_disk(self, disk, transport, self.inner.layout.clone()).await;
@@ -162,7 +169,8 @@ impl Node {
     ) {
         let settled = async {
             self.inner.disks.when_settled().await;
-            // A clone's empty disk must not replace the original's.
+            // Wait until the layout accepts this node at its address. If it is a clone, its empty disk must not replace the
+            // original node's disk.
             let has_arrived = |it: &Layout| it.node(self.id()).is_some() && !self.is_arriving(it);
             let mut shown = layouts.subscribe();
             drop(
@@ -175,11 +183,13 @@ impl Node {
             () = settled => {}
             _ = shutdown.wait_for(|ends| *ends) => return,
         }
+
         let found = FoundDisks {
             open: self.disks(),
             failed: self.failed_folders(),
         };
         announce_disks(plane, Arc::clone(&layouts), self.id(), found, shutdown).await;
+
         let Some(layout) = layouts.current() else {
             return;
         };
@@ -267,7 +277,8 @@ impl Node {
         }
     }
 
-    /// The disks for the next round: those that have finished the last one and may vote. The data of other disks does not count.
+    /// Returns the disks that take part in the next round of a job. Skips those that are still busy with an earlier round, are
+    /// unavailable, or may be old copies whose data cannot be trusted.
     fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
         let free = disks.filter(|disk| disk.is_taken() && !rounds.is_busy(disk.id()));
@@ -278,6 +289,7 @@ impl Node {
     async fn sweep(&self, sweeper: &Sweeper) {
         /// One sweep in this many examines every difference, even those that writes in progress may explain.
         const TAKES_ALL_EVERY: u64 = 10;
+
         let mut plans: BTreeMap<DiskId, SweepPlan> = BTreeMap::new();
         let mut rounds = Rounds::new();
         for count in 1_u64.. {
@@ -293,6 +305,7 @@ impl Node {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 continue;
             };
+
             let at_ms = self.inner.environment.now_ms();
             let is_ordered = board.begin(at_ms);
             let scope = if is_ordered {
@@ -302,10 +315,11 @@ impl Node {
             } else {
                 SweepScope::Lasting
             };
+
             let mut whole = SweepReport::default();
-            // Every disk's expected work is counted before any disk starts: rounds run only while they are awaited.
+            // The sweeps run only in `rounds.end()`, so this loop counts the total work before any progress is reported.
             for disk in self.disks_of_round(&rounds) {
-                // A sweep that an operator has ordered relies on no earlier one.
+                // A sweep that an operator has requested compares everything, so it discards the results of earlier sweeps.
                 let earlier = plans.remove(&disk.id()).filter(|_| !is_ordered);
                 let mut plan = SweepPlan::of(disk.id(), &layout, earlier);
                 board.progress().expect(plan.partition_count());
@@ -316,6 +330,7 @@ impl Node {
                     report.ok().map(|report| (report, plan))
                 });
             }
+
             let (ended, left) = rounds.end().await;
             for (disk, swept) in ended {
                 let Some((report, plan)) = swept else {
@@ -326,6 +341,7 @@ impl Node {
                 plans.insert(disk, plan);
             }
             whole.failed += u64::try_from(left).unwrap_or(u64::MAX);
+
             board.end(self.inner.environment.now_ms(), &whole);
             self.inner
                 .progress
@@ -355,8 +371,10 @@ impl Node {
     async fn join_and_leave(&self, disk: &DiskReplica, joiner: &Joiner) {
         const PAUSE_MIN: Duration = Duration::from_millis(500);
         const PAUSE_MAX: Duration = Duration::from_secs(30);
+
         let mut leaver = Leaver::new(LEAVE_GRACE);
-        // Set when there was nothing to do. The partitions are then checked again only if the basis changes, or for late writes.
+        // `Some` if the last check found nothing to do. The next check then waits until the disk's role may have changed, or a
+        // late write may have reached a partition that it has left.
         let mut quiet: Option<(Basis, LateWrites)> = None;
         let written = || {
             let stats = disk.engine().stats();
@@ -364,6 +382,7 @@ impl Node {
         };
         let mut adoptions = disk.adoptions();
         let mut pause = PAUSE_MIN;
+
         loop {
             adoptions.mark_unchanged();
             let layout = self.layout();
@@ -373,6 +392,7 @@ impl Node {
             let is_due = quiet
                 .as_mut()
                 .is_none_or(|(of, late)| basis != Some(*of) || late.are_to_be_sought(written));
+
             if let Some((layout, basis)) = layout.zip(basis).filter(|_| is_due) {
                 let late = LateWrites::after(written());
                 match leaver.leave(disk, &layout, joiner).await {
@@ -387,6 +407,7 @@ impl Node {
                         report::error(error);
                     }
                 }
+
                 let is_merged = joiner.merge(disk, &layout).await;
                 joined = match joiner.join(disk, &layout).await {
                     BatchOutcome::Idle if !is_merged => BatchOutcome::Stuck,
@@ -395,6 +416,7 @@ impl Node {
                 let is_quiet = joined == BatchOutcome::Idle && !leaver.is_waiting();
                 quiet = is_quiet.then_some((basis, late));
             }
+
             pause = match joined {
                 BatchOutcome::More => continue,
                 BatchOutcome::Idle => PAUSE_MIN,
@@ -424,6 +446,7 @@ impl Node {
             let Some(layout) = self.layout() else {
                 continue;
             };
+
             report::progress(0, None, "rows and chunks examined");
             let mut whole = GarbageReport::default();
             let mut disks = self.disks_of_round(&rounds);
@@ -440,10 +463,12 @@ impl Node {
                     report.map(|report| (memory, report)).unwrap_or_default()
                 });
             }
+
             for (disk, (memory, report)) in rounds.end().await.0 {
                 memories.insert(disk, memory);
                 whole.add(&report);
             }
+
             if whole.did_anything() {
                 tracing::info!(
                     rows = whole.rows_dropped,

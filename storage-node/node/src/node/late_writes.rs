@@ -17,7 +17,7 @@ pub(super) struct LateWrites {
 }
 
 impl LateWrites {
-    /// For a check that begins now.
+    /// Remembers the disk's counters at the start of a check.
     pub(super) fn after(written: WriteCounters) -> Self {
         Self {
             written,
@@ -25,7 +25,7 @@ impl LateWrites {
         }
     }
 
-    /// Whether the next check is due.
+    /// Whether the next check is due: enough time has passed, and the disk has been written to since the last one.
     pub(super) fn are_to_be_sought(&mut self, written: impl FnOnce() -> WriteCounters) -> bool {
         if self.asked_at.elapsed() < LOOK_EVERY {
             return false;

@@ -1,6 +1,7 @@
 //! Watches a node's disks: ticks their watchdogs, probes them, and opens those that were away at the start.
 //!
-//! It has a task of its own and never waits for a disk in place, because those that do rely on its ticks to give up.
+//! The monitor has its own task and never blocks on a disk. Other tasks that wait for a hung disk rely on its ticks to time
+//! out.
 
 use super::Node;
 use super::disks::Slot;
@@ -12,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
-/// After this many probes without a commit, one writes. With `hung_after`, that reports an idle disk within a minute.
+/// On an idle disk, one probe in this many also writes. Together with the `hung_after` timeout, that detects a hung disk within
+/// a minute.
 const IDLE_PROBES: u32 = 7;
 
 impl Node {
@@ -35,7 +37,7 @@ impl Node {
         }
     }
 
-    /// Never returns.
+    /// Ticks the watchdogs of all disks at a fixed interval. Never returns.
     pub(super) async fn tick_watchdogs(&self) {
         loop {
             self.inner.pulse.wait(TICK).await;
@@ -57,7 +59,7 @@ impl Node {
             };
             let writes = idle == IDLE_PROBES && !disk.engine().is_resting();
             if let Err(error) = disk.engine().probe(writes).await {
-                // A disk that is closed, full or missing is reported as such.
+                // The debug level is enough: a disk that is closed, full or missing already shows that in its status.
                 tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
                 report::error(format_args!("{}: {error}", disk.label()));
             }

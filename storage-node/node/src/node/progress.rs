@@ -7,23 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often moves are watched while there are any.
+/// How often the node checks for progress while partitions are moving.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct RepairProgress {
     swept_at: Option<Instant>,
     has_caught_up: bool,
-    /// The layout version in which every sweep has failed in part, and since when.
+    /// Set while sweeps keep having failures: the layout version, and the time of the first such sweep under that version.
     failing: Option<(u64, Instant)>,
-    /// `None` while the layout needs no move.
+    /// When a partition move last made progress, or `None` if no partition needs to move.
     moves_advanced_at: Option<Instant>,
 }
 
 impl RepairProgress {
     pub(super) fn note_sweep(&mut self, layout_version: u64, has_failed: bool) {
         let now = Instant::now();
-        // If a neighbour is away, the other neighbour's sweep has found what is missing here before a second sweep ends.
+        // The node has caught up after one sweep without failures, or after any two. Sweeps fail while the next replica is
+        // down, but the previous replica also compares with this node, and has done so by the end of the second sweep.
         self.has_caught_up |= !has_failed || self.swept_at.is_some();
         self.swept_at = Some(now);
         let earlier = self
@@ -55,7 +56,8 @@ impl Node {
         }
     }
 
-    /// Notes whenever this node copies anything, or any move ends. A move that is only started anew is no progress.
+    /// Records the time whenever this node copies anything or any move in the cluster ends. Restarting a move does not count as
+    /// progress.
     pub(super) async fn watch_moves(&self) {
         let mut layouts = self.inner.layout.clone();
         let mut before: Option<(Arc<Layout>, u64)> = None;
@@ -84,7 +86,7 @@ impl Node {
     }
 }
 
-/// Whether a partition moves, or should: it has a member that is out or drained.
+/// Whether any partition is moving, or has to move because one of its disks is out or being drained.
 fn needs_moves(layout: &Layout) -> bool {
     let must_leave = |disk: u16| {
         layout.disks.get(usize::from(disk)).is_some_and(|disk| {

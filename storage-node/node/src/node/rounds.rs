@@ -11,7 +11,8 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a round waits for the next disk after one has finished. Ten times as long as a slow disk may lag behind the others.
+/// After one disk has finished, how long a round waits for the next before it assumes that the rest hang. This is ten times the
+/// lag expected of a disk that is merely slow.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
 type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;
@@ -52,7 +53,7 @@ impl<'a, T> Rounds<'a, T> {
         while !self.awaited.is_empty() {
             let next = self.running.next();
             let next = match ended.is_empty() {
-                // No disk has finished yet, so waiting delays none.
+                // No disk has finished yet, so waiting without a timeout holds up no healthy disk.
                 true => next.await,
                 false => timeout(PATIENCE, next).await.unwrap_or_default(),
             };
@@ -77,6 +78,7 @@ mod tests {
         let (answer, answered) = tokio::sync::oneshot::channel::<()>();
         let mut hung = Some(answered);
         let mut ended = Vec::new();
+
         for _ in 0..3 {
             for disk in disks.into_iter().filter(|disk| *disk != disks[1]) {
                 assert!(!rounds.is_busy(disk));
@@ -91,7 +93,8 @@ mod tests {
             ended.push((done.len(), left));
         }
         assert_eq!(ended, [(2, 1), (2, 0), (2, 0)]);
-        // It comes back, and its work counts in the round that is in progress.
+
+        // The hung disk comes back, and its result is returned with the current round.
         drop(answer);
         rounds.begin(disks[0], async {});
         let (mut done, _) = rounds.end().await;

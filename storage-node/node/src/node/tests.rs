@@ -1,4 +1,4 @@
-//! A disk that takes long or hangs holds up itself alone.
+//! Tests that a slow or hung disk does not delay the node's other disks.
 
 mod hung_disks;
 
@@ -18,7 +18,7 @@ use ringfort_wire::transport::{Peer, Service as _};
 use std::io::IoSlice;
 use std::time::Duration;
 
-/// Holds up whoever comes by, while it is closed.
+/// Blocks the threads that make disk calls, for as long as it is closed.
 #[derive(Debug, Default)]
 struct Gate {
     state: Mutex<GateState>,
@@ -29,9 +29,9 @@ struct Gate {
 struct GateState {
     /// The kinds of calls that hang, as bits.
     hangs: u64,
-    /// How many of those still pass first.
+    /// How many such calls still succeed before the first one hangs.
     spared: u64,
-    /// The threads that hang now, and the most that ever did.
+    /// How many threads are blocked now. `held_max` is the highest number so far.
     held: usize,
     held_max: usize,
 }
@@ -75,7 +75,7 @@ impl Gate {
     }
 }
 
-/// A disk on which every call hangs, at times.
+/// A disk whose calls hang while the gate is closed.
 #[derive(Debug)]
 struct Hanging(Arc<dyn Disk>, Arc<Gate>);
 
@@ -158,7 +158,7 @@ impl DiskFile for HangingFile {
 
 const READS_AT_ONCE: usize = 2;
 
-/// A node with two disks in memory, of which the first hangs now and then.
+/// A node with two simulated disks, of which the first can be made to hang.
 struct Rig {
     folder: tempfile::TempDir,
     gate: Arc<Gate>,
@@ -218,7 +218,7 @@ impl Rig {
         opened.await.unwrap().unwrap()
     }
 
-    /// Both disks hold a partition each, in this epoch.
+    /// Publishes a layout in which each disk holds one partition, in the given epoch.
     fn publish(&self, disks: &[(DiskId, u64)], epoch: u64) {
         let mut next = layout(disks[0].0);
         next.version = epoch;
@@ -238,21 +238,21 @@ impl Rig {
     }
 }
 
-/// Whoever still hangs goes on, so that a test that fails comes to its end.
+/// Releases the threads that still hang, so that a failing test can end.
 impl Drop for Rig {
     fn drop(&mut self) {
         self.gate.set_closed(false);
     }
 }
 
-/// Until then it looks again now and then.
+/// Polls until the condition is true.
 async fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Only so that a test ends where one disk waits for the other.
+/// Runs a test with a timeout, so that it fails instead of hanging if one disk waits for the other.
 async fn comes_to_an_end(test: impl Future<Output = ()>) {
     let ended = tokio::time::timeout(Duration::from_secs(120), test).await;
     ended.expect("a disk waits for the one that hangs");
@@ -285,7 +285,7 @@ async fn a_node_serves_while_a_disk_is_being_opened() {
         let statuses = node.disk_statuses();
         let why = statuses[1].writes_closed.as_deref().unwrap_or_default();
         assert!(why.contains("is still being opened"), "{why}");
-        // A folder is a new disk's until the layout names that, and it is open, however long it takes.
+        // A folder keeps its new-disk marker until its disk is both open and in the layout, however long that takes.
         assert!(says_new.iter().all(|file| file.exists()));
         let layout = node.layout().unwrap();
         node.inner.disks.forget_new(&layout);
@@ -324,7 +324,7 @@ async fn a_disk_that_hangs_keeps_no_other_from_its_jobs() {
         rig.publish(&disks, 1);
         until(|| epoch_of(0) == Epoch(1) && epoch_of(1) == Epoch(1)).await;
         rig.gate.set_closed(true);
-        // The first disk hangs over one layout, and the other one takes in that and the next.
+        // While the first disk hangs in applying a layout, the second disk applies that layout and the next.
         rig.publish(&disks, 2);
         until(|| epoch_of(1) == Epoch(2)).await;
         rig.publish(&disks, 3);
@@ -339,7 +339,8 @@ async fn a_disk_that_hangs_keeps_no_other_from_its_jobs() {
     }
 }
 
-/// Or a recovery could give up a healthy disk of a node that has lost its control state, and with it the only replica left.
+/// A node that has lost its control state may be unable to get its disks confirmed. If they counted as lost, a forced recovery
+/// could give up a healthy disk that holds the last replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_that_wait_for_the_control_set_are_not_lost() {
     let rig = Rig::new();

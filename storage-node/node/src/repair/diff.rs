@@ -136,7 +136,7 @@ mod tests {
         proptest::collection::btree_map(0_u8..40, 0_u8..3, 0..30)
     }
 
-    /// Entries, and up to where they go.
+    /// A page of entries, and the last key that it covers. The last page has `None`.
     type Piece = (Vec<(u8, u8)>, Option<u8>);
 
     fn pieces(listing: &BTreeMap<u8, u8>, cuts: &[u8]) -> VecDeque<Piece> {
@@ -166,6 +166,7 @@ mod tests {
             let mut their_pieces = pieces(&theirs, &their_cuts);
             let mut diff = Diff::new();
             let mut told = Vec::new();
+
             while !diff.is_done() {
                 if diff.wants_mine() {
                     let (entries, examined) = my_pieces.pop_front().unwrap();
@@ -176,6 +177,7 @@ mod tests {
                 }
                 told.extend(diff.take());
             }
+
             let mut wanted = Vec::new();
             for key in 0..40 {
                 let (mine, theirs) = (mine.get(&key).copied(), theirs.get(&key).copied());

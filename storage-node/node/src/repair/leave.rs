@@ -1,7 +1,9 @@
-//! Drops partitions that have moved to other disks for good: first the disk's identity in them, durably, then rows and chunks.
+//! Deletes the partitions that have moved to other disks for good. The disk first durably gives up its vote in them, and then
+//! deletes their rows and chunks.
 //!
-//! A row becomes `Stable` without this disk only when its replacement has synced. Even so, nothing is deleted until the chunks
-//! are found on their new replicas (see [`HandoverCheck`]). Readers that still use the old layout get a grace period.
+//! The layout removes a disk from a partition only when its replacement has copied everything. Even so, nothing is deleted
+//! until the chunks are found on their new replicas (see [`HandoverCheck`]). Readers that still use the old layout get a grace
+//! period.
 
 mod homes;
 
@@ -16,13 +18,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long readers that use an older layout can still find what a disk held.
+/// How long a disk keeps the data of a partition that it has left, for readers that still use an older layout.
 pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(30);
 
-/// The same for a disk that is drained. An operator waits until it is empty, and readers have the other members.
+/// The shorter grace period for a disk that is being drained. An operator is waiting for it to become empty, and readers can
+/// use the other members.
 const DRAIN_GRACE: Duration = Duration::from_secs(3);
 
-/// Remembers when each partition that the disk has left is due for its check.
+/// Deletes the partitions that a disk has left, each after a grace period.
 pub(crate) struct Leaver {
     grace: Duration,
     due: BTreeMap<PartitionId, Instant>,
@@ -41,8 +44,8 @@ impl Leaver {
         !self.due.is_empty()
     }
 
-    /// Deletes what is past its grace period and present on its new replicas. Returns the number of rows and chunks deleted.
-    /// `joiner` is used to reach other nodes.
+    /// Deletes each partition that the disk has left, if its grace period is over and its chunks are on the new replicas.
+    /// Returns the numbers of rows and of chunks deleted. `joiner` is used to reach other nodes.
     ///
     /// # Errors
     /// If the engine fails; the rest is deleted next time.
@@ -58,6 +61,7 @@ impl Leaver {
             left.binary_search_by_key(partition, |(one, _)| *one)
                 .is_ok()
         });
+
         let is_drained = layout
             .disk(disk.id())
             .is_some_and(|(_, it)| it.capacity_bytes == 0);
@@ -77,6 +81,7 @@ impl Leaver {
         if due.is_empty() {
             return Ok((0, 0));
         }
+
         let partitions = due.iter().map(|(partition, _)| *partition);
         let (coded, replicated): (Vec<_>, Vec<_>) =
             partitions.partition(|it| layout.code_of(*it).is_some());
@@ -89,6 +94,7 @@ impl Leaver {
                 lacking.insert(partition);
             }
         }
+
         for partition in &lacking {
             // Check again after another grace period.
             self.due.insert(*partition, Instant::now() + self.grace);
@@ -99,6 +105,7 @@ impl Leaver {
                 "partitions have moved away, but their new replicas still lack some chunks; keeping them for now"
             );
         }
+
         due.retain(|(partition, _)| !lacking.contains(partition));
         disk.end_identities(&due).await?;
         let partitions: Vec<_> = due.iter().map(|(partition, _)| *partition).collect();

@@ -1,4 +1,4 @@
-//! Tells the damage log of what repair cannot mend. The log checks each report, and remembers it through restarts.
+//! Reports data that cannot be repaired to the cluster's damage log, which verifies each report and keeps it across restarts.
 
 use super::owners::OwnerCache;
 use crate::replica::DiskReplica;
@@ -10,10 +10,11 @@ use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
 
-/// A record names at most this many disks.
+/// The maximum number of disks that one damage report lists.
 const DISKS_MAX: usize = 16;
 
-/// Judges the replicated chunks that no member could deliver. Most were deleted meanwhile; those that an object needs are lost.
+/// Decides what to do about the replicated chunks that no member could deliver. Most have been deleted meanwhile, and leave the
+/// queue. Those that an object still needs are reported as lost.
 pub(crate) async fn judge_unfetchable(coordinator: &Coordinator, disk: &DiskReplica) {
     let mut owners = OwnerCache::new(coordinator, disk);
     for (chunk, owner) in disk.take_unfetchable() {
@@ -22,7 +23,7 @@ pub(crate) async fn judge_unfetchable(coordinator: &Coordinator, disk: &DiskRepl
                 report_chunk(coordinator, chunk, &owner, "has no intact replica");
             }
             Some(false) => disk.write_off(chunk),
-            // It is reported already, or the next attempt asks again.
+            // Either the loss is already reported, or the owner could not be read and the next attempt checks again.
             Some(true) | None => {}
         }
     }
@@ -45,13 +46,14 @@ pub(super) fn report_chunk(
     );
 }
 
-/// Reports a suspicion, with the disks that may still hold what is missing.
+/// Reports suspected damage, together with the given-up disks that may still hold the missing data.
 pub(super) fn report_suspicion(coordinator: &Coordinator, suspicion: Suspicion) {
     let disks = coordinator.layout().map(|layout| given_up(&layout));
     coordinator.suspect_damage(suspicion.with_disks(disks.into_iter().flatten()));
 }
 
-/// The disks that are out, by themselves or with their nodes. The layout does not record which partitions they had.
+/// Returns disks that are out, or whose node is. Any of them may hold a lost chunk, because the layout does not record which
+/// partitions they had.
 fn given_up(layout: &Layout) -> Vec<DiskId> {
     let disks = layout.disks.iter().rev();
     let out = disks.filter(|disk| layout.is_disk_out(disk));

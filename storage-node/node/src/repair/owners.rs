@@ -1,4 +1,5 @@
-//! Whether a chunk's owner still names it. A body's chunks are scattered over the ids, so its owner comes up repeatedly.
+//! Finds out whether the write or upload that stored a chunk (its owner) still needs it. The answers are cached, because an
+//! object's chunks have scattered ids, so a scan meets the same owner repeatedly.
 
 use super::garbage::is_spared;
 use crate::replica::DiskReplica;
@@ -7,10 +8,10 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
 use std::collections::HashMap;
 
-/// Each owner's list is bounded by the size of its body.
+/// The maximum number of owners in the cache. Each entry lists the chunks of one body.
 const OWNERS_MAX: usize = 256;
 
-/// What owners named when one pass first asked for them.
+/// Caches which chunks each write or upload still needs. Entries are not refreshed, so use one cache for only one pass.
 pub(super) struct OwnerCache<'a> {
     coordinator: &'a Coordinator,
     disk: &'a DiskReplica,

@@ -1,9 +1,9 @@
 //! Scrub (docs/internals/design/disks.md): a node reads back everything on each of its disks, and repairs damage before a client
 //! runs into it.
 //!
-//! A pass reads the segments in byte order, repairing each rotten record as it is found (`mend.rs`), then the anchor, then the
-//! index. Finally, segments with bytes that are no longer a record are emptied and removed. A scheduled pass is spread over the
-//! interval between passes. Its progress is saved on the disk, so it survives a restart.
+//! A pass reads the log's segments in order, and repairs each damaged record that it finds (`mend.rs`). It then checks the
+//! anchor file and the index. Finally it empties and removes the segments that contain bytes that cannot be parsed. A scheduled
+//! pass is spread over the interval between passes. Its progress is saved on the disk, so it survives a restart.
 
 #[cfg(test)]
 mod alone;
@@ -33,7 +33,7 @@ pub(crate) use board::ScrubBoard;
 /// The pace of each disk's scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPace {
-    /// The time from the start of a disk's pass to the start of its next. A pass takes about three quarters of it.
+    /// The time between the starts of two passes over a disk. A pass is paced to take about three quarters of this time.
     pub every: Duration,
     /// The minimum read rate of a scheduled pass, in bytes per second.
     pub bytes_per_s_min: u64,
@@ -66,7 +66,7 @@ fn own_rate(pace: &ScrubPace, bytes: u64) -> u64 {
     (bytes / seconds.max(1)).clamp(min, max)
 }
 
-/// Everything that scrubs need.
+/// Scrubs a node's disks, which share its settings and status.
 pub(crate) struct Scrubber<'a> {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) environment: Environment,
@@ -74,9 +74,9 @@ pub(crate) struct Scrubber<'a> {
     /// Whether scheduled passes end as soon as they can, so that the disks can spin down.
     pub(crate) hurries: bool,
     pub(crate) board: &'a Mutex<ScrubBoard>,
-    /// Notified when a pass is ordered.
+    /// Notified when an operator requests a pass.
     pub(crate) ordered: &'a Notify,
-    /// Held by a pass with a requested rate. That rate is for the whole node, so its disks take turns.
+    /// Held during a pass for which an operator has set a rate. That rate is for the whole node, so the disks take turns.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
@@ -92,10 +92,11 @@ impl Scrubber<'_> {
     pub(crate) async fn run(&self, disk: &DiskReplica) {
         /// The longest wait before the wall clock is read again, since it may have been adjusted.
         const LOOK_MS: u64 = 60_000;
-        /// The same while the last pass has left damage, which may go at any time.
+        /// The longest wait while damage from the last pass remains, because it may be repaired or deleted at any time.
         const LOOK_AT_DAMAGE_MS: u64 = 5_000;
-        /// How often chunks that nothing could replace are judged again.
+        /// How often damaged chunks without another copy are queued for repair again.
         const JUDGE_EVERY: Duration = Duration::from_secs(60);
+
         let (mut left, mut judged_at) = (PendingRepairs::default(), Instant::now());
         loop {
             self.settle_left(disk, &mut left).await;
@@ -103,12 +104,14 @@ impl Scrubber<'_> {
                 left.judge_again(disk);
                 judged_at = Instant::now();
             }
+
             let ordered = self.ordered.notified();
             let rests = disk.engine().is_resting() && !self.board.lock().has_order(disk.id());
             let next = match rests {
                 true => NextAction::Wait(LOOK_AT_DAMAGE_MS),
                 false => self.board.lock().next(disk.id(), self.environment.now_ms()),
             };
+
             match next {
                 NextAction::Run(under_way) => {
                     left = self.scrub_disk(disk, *under_way).await;
@@ -116,7 +119,7 @@ impl Scrubber<'_> {
                     report::pass_finished();
                 }
                 NextAction::Wait(ms) => {
-                    // Either an order or the timeout just means that it is time to check again.
+                    // Whether an operator's request or the timeout ends the wait, the loop just checks again.
                     let look_ms = if left.left() > 0 {
                         LOOK_AT_DAMAGE_MS
                     } else {
@@ -129,7 +132,8 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Counts what the last pass had left damaged, and what has been repaired or deleted since.
+    /// Checks the damage that the last pass has `left`. Records that have since been repaired or deleted count as mended in
+    /// that pass's result.
     async fn settle_left(&self, disk: &DiskReplica, left: &mut PendingRepairs) {
         let mut counts = ScrubCounts::default();
         if let Err(error) = left.settle(disk, &mut counts) {
@@ -162,6 +166,7 @@ impl Scrubber<'_> {
             .coordinator
             .floor_under(rate, self.pace.bytes_per_s_max)
             .max(scheduled_rate);
+
         let mut pass = Pass {
             scrubber: self,
             disk,
@@ -171,6 +176,7 @@ impl Scrubber<'_> {
             under_way,
         };
         let ended = pass.run().await;
+
         let is_finished = matches!(ended, Ok(PassEnd::Finished));
         if let Some(kept) = self.conclude(disk.id(), pass.under_way, ended) {
             self.keep(disk, &kept).await;
@@ -181,7 +187,7 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Records on the board how a pass ended, and returns the state to save.
+    /// Records how a pass ended. Returns the state to save on the disk, or `None` if another pass has replaced this one.
     fn conclude(
         &self,
         id: DiskId,
@@ -210,6 +216,7 @@ impl Scrubber<'_> {
                 under_way.pass.trouble = Some(error.to_string());
             }
         }
+
         if let Some(trouble) = &under_way.pass.trouble {
             report::error(trouble);
         }

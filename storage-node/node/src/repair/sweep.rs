@@ -1,10 +1,10 @@
-//! Anti-entropy: a disk compares what it holds with the replicas next to it, and differences are mended
+//! The sweep (anti-entropy): a disk compares each of its partitions with the next replica, and repairs the differences
 //! (docs/internals/design/repair.md).
 //!
-//! Rows are mended by the coordinator's own rules (a replay of the original Accept, else an identity round). A chunk
-//! that one side lacks is fetched only if its owner still names it: what was deleted does not come back.
+//! The coordinator repairs a row by sending the original write again, or else by writing its value at a new ballot. A chunk
+//! that one side lacks is fetched only if it is still needed, so that deleted chunks do not come back.
 //!
-//! Data that neither side can read is left to the scrub, and unreferenced chunks to the orphan rule.
+//! Data that neither side can read is left to the scrub, and unreferenced chunks to garbage collection.
 
 mod chunks;
 mod plan;
@@ -47,7 +47,7 @@ pub struct SweepPace {
     pub rows_at_once: usize,
     /// A row written within this time is left alone: the write may still be in flight.
     pub settled_after: Duration,
-    /// The time between the two comparisons that tell a lasting difference from writes in progress.
+    /// Replicas that differ are compared again after this time, to distinguish a lasting difference from writes in progress.
     pub second_look: Duration,
     /// The pause between two pieces of a scan, so that clients get their turn.
     pub pause: Duration,
@@ -68,11 +68,12 @@ impl Default for SweepPace {
 /// Which differences a sweep mends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Differences that are the same in two comparisons.
+    /// Only differences that stay the same in two comparisons, and so are not caused by writes in progress.
     Lasting,
-    /// Also those that writes in progress may explain.
+    /// All differences, even those that change between two comparisons. Recently written rows are still skipped.
     All,
-    /// Also recent rows, if they were written before an operator ordered the sweep.
+    /// Like `All`, but includes recent rows if they were written before `at_ms`, when the sweep that an operator requested
+    /// began.
     Ordered { at_ms: u64 },
 }
 
@@ -85,7 +86,7 @@ impl Scope {
         {
             return true;
         }
-        // A row equally far ahead of the clock is not in flight either: it comes from a clock that was wrong.
+        // Use the absolute difference: a row dated well in the future comes from a wrong clock, not from a write in progress.
         Duration::from_millis(written_ms.abs_diff(now_ms)) >= pace.settled_after
     }
 }
@@ -93,15 +94,16 @@ impl Scope {
 /// What a sweep found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepReport {
-    /// Replicas compared, one per partition and neighbour. Includes those that were equal and have not changed.
+    /// The number of pairs of replicas that were compared. Includes pairs that were skipped because they were equal and have
+    /// not changed.
     pub compared: u64,
-    /// Of those, the ones that differed.
+    /// The number of compared pairs that differed.
     pub differing: u64,
     /// Differing rows that were repaired.
     pub rows_mended: u64,
-    /// Chunks that a side lacked, and that it was told to fetch.
+    /// Chunks that one replica lacked and was told to fetch.
     pub chunks_noted: u64,
-    /// Chunks that a side lacked, but that are unreferenced and so were not fetched.
+    /// Chunks that one replica lacked, but that were not fetched because nothing refers to them.
     pub chunks_unnamed: u64,
     /// Comparisons and repairs that failed; the next sweep tries again.
     pub failed: u64,
@@ -122,11 +124,11 @@ impl SweepReport {
 /// The sweeps of a node since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepTotals {
-    /// How many have run.
+    /// How many sweeps have run.
     pub sweeps: u64,
-    /// All of them together.
+    /// The sum of all sweeps.
     pub all: SweepReport,
-    /// The last one.
+    /// The result of the last sweep.
     pub last: SweepReport,
 }
 
@@ -138,7 +140,7 @@ impl SweepTotals {
     }
 }
 
-/// Everything that a sweep needs.
+/// The connections and settings that all sweeps of a node share.
 pub(crate) struct Sweeper {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -146,22 +148,22 @@ pub(crate) struct Sweeper {
     pub(crate) pace: SweepPace,
 }
 
-/// The outcome of comparing digests. The pairs that it does not name are equal.
+/// The result of comparing the checksums of pairs of replicas. Pairs that are in neither list are equal.
 #[derive(Default)]
 struct Comparison {
     unequal: Vec<(Pair, Excess)>,
-    /// A side did not answer, or does not vote there.
+    /// The partitions that could not be compared, because one of the two disks did not answer or does not vote there.
     unknown: Vec<PartitionId>,
 }
 
-/// A pair that differs, and in which leaves.
+/// Two replicas that differ, with bit masks of the leaves (subdivisions of the partition) in which their rows and chunks do.
 struct DifferingPair {
     pair: Pair,
     rows: u32,
     chunks: u32,
 }
 
-/// The difference between two replicas' sums.
+/// The difference between two replicas' checksums, for each leaf (subdivision) of their partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Excess {
     rows: Leaves,
@@ -169,7 +171,7 @@ struct Excess {
 }
 
 impl Excess {
-    /// `None` if either side's answer is malformed.
+    /// Subtracts the other replica's checksums from this one's. Returns `None` if either digest is malformed.
     fn of(mine: &PartitionDigest, theirs: &PartitionDigest) -> Option<Self> {
         let less = |mine: &[u64], theirs: &[u64]| {
             Some(Leaves::from_sums(mine)?.less(&Leaves::from_sums(theirs)?))
@@ -180,7 +182,7 @@ impl Excess {
         })
     }
 
-    /// The difference between two members of a pool's partition, which hold different pieces.
+    /// Like [`Excess::of`] for two members of an erasure-coded partition, which hold different pieces of the same chunks.
     fn in_pool(
         (my_slot, their_slot): (PoolSlot, PoolSlot),
         mine: &PartitionDigest,
@@ -210,7 +212,7 @@ impl Excess {
     }
 }
 
-/// One sweep of a disk: compares each partition with the neighbour.
+/// Sweeps a disk once: compares each of its partitions with the next member of that partition, and repairs the differences.
 pub(crate) async fn sweep_disk(
     sweeper: &Sweeper,
     disk: &DiskReplica,
@@ -226,6 +228,7 @@ pub(crate) async fn sweep_disk(
             progress.advance(shared.partition_count());
             continue;
         };
+
         let unequal = sweeper
             .first_look(disk, (node, neighbour), layout, shared, &mut report)
             .await;
@@ -235,6 +238,7 @@ pub(crate) async fn sweep_disk(
         sweeper
             .postpone_trims(layout, &mut differing, &mut is_up)
             .await;
+
         for some in differing.chunks(LEAF_SETS_MAX) {
             if let Err(error) = sweeper
                 .mend_rows(disk, node, some, scope, &mut report)
@@ -273,7 +277,7 @@ impl Sweeper {
         let request = ChangeCountsRequest { disk: neighbour };
         let theirs = match self.ask(node, request).await {
             Ok(counts) => counts,
-            // An older release does not count, so everything is due.
+            // An older release keeps no change counts, so all partitions have to be compared.
             Err(CallError::Refused(why)) if why.code == NodeErrorCode::UnknownRequest => {
                 ChangeCountsReply::default()
             }
@@ -283,17 +287,19 @@ impl Sweeper {
                 return Vec::new();
             }
         };
+
         let mine = disk.change_counts();
         let counts = Counts { mine, theirs };
         let due = shared.due(layout, &counts);
         let Comparison { unequal, unknown } = self.compare(disk, node, &due, report).await;
         report.compared += (shared.partition_count() - unknown.len()) as u64;
+
         let differing = unequal.iter().map(|(pair, _)| pair.partition);
         shared.note_equal(&counts, differing.chain(unknown));
         unequal
     }
 
-    /// Compares the pairs that differed once more, and returns those that still do.
+    /// Waits a moment, compares the differing pairs again, and returns those that still differ.
     async fn second_look(
         &self,
         disk: &DiskReplica,
@@ -305,9 +311,11 @@ impl Sweeper {
         if first.is_empty() {
             return Vec::new();
         }
+
         tokio::time::sleep(self.pace.second_look).await;
         let again: Vec<Pair> = first.iter().map(|(pair, _)| *pair).collect();
         let second = self.compare(disk, node, &again, report).await.unequal;
+
         let before: HashMap<PartitionId, Excess> = first
             .into_iter()
             .map(|(pair, excess)| (pair.partition, excess))
@@ -326,7 +334,7 @@ impl Sweeper {
         differing
     }
 
-    /// Compares the current sums of the pairs.
+    /// Fetches and compares the current checksums of each pair of replicas.
     async fn compare(
         &self,
         disk: &DiskReplica,
@@ -351,6 +359,7 @@ impl Sweeper {
                     .extend(pairs.iter().map(|pair| pair.partition));
                 continue;
             };
+
             let mut digests = mine.digests.into_iter().zip(theirs.digests);
             for pair in pairs {
                 let excess = match digests.next() {

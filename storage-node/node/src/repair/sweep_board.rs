@@ -44,22 +44,22 @@ impl SweepProgress {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Ordered sweeps that have begun.
+    /// How many sweeps have begun at an operator's request.
     begun: u64,
-    /// Whether an ordered sweep is waiting to begin.
+    /// Whether an operator has requested a sweep that has not begun yet.
     is_ordered: bool,
-    /// The number of the ordered sweep in progress.
+    /// The number of the running sweep, if an operator requested it.
     current: Option<u64>,
     started_ms: u64,
-    /// The last ordered one that has ended.
+    /// The number of the last requested sweep that has ended.
     last: u64,
     found: Compared,
-    /// The last one of any kind.
+    /// The result of the last sweep, whether it was requested or scheduled.
     compared: Option<Compared>,
 }
 
 impl SweepBoard {
-    /// Orders a sweep and returns its number. Orders placed before it begins share it.
+    /// Requests a sweep and returns its number. All requests made before that sweep begins get the same number.
     pub(crate) fn order(&self) -> u64 {
         let mut state = self.state.lock();
         state.is_ordered = true;
@@ -69,7 +69,7 @@ impl SweepBoard {
         number
     }
 
-    /// Resolves when a sweep is ordered. Cancelling is safe: the order stays.
+    /// Resolves when an operator has requested a sweep. Cancelling the wait does not lose the request.
     pub(crate) async fn wait_for_order(&self) {
         while !self.state.lock().is_ordered {
             self.ordered.notified().await;
@@ -157,7 +157,7 @@ mod tests {
         let status = board.status(0, 0);
         assert_eq!((status.current, status.last), (None, 1));
         assert_eq!((status.found.started_ms, status.found.rows_mended), (7, 3));
-        // A sweep that nobody ordered leaves what the ordered one found.
+        // A scheduled sweep does not overwrite the result of the last requested one.
         assert!(board.begin(9));
         board.end(10, &SweepReport::default());
         assert!(!board.begin(11));

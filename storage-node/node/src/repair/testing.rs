@@ -87,7 +87,7 @@ impl Cluster {
         disks.collect()
     }
 
-    /// The node can be reached again.
+    /// Makes a node reachable again.
     pub(super) fn wake(&self, index: u16) {
         let node = Arc::clone(&self.nodes[usize::from(index)]);
         self.transport.insert(node_id(index), node as _);
@@ -111,7 +111,7 @@ impl Cluster {
         Arc::new(layout)
     }
 
-    /// All disks take the layout in, and then the coordinator.
+    /// Applies the layout on all disks, and then in the coordinator.
     pub(super) async fn take_in_all(&self, layout: &Arc<Layout>) {
         for disk in self.disks() {
             disk.adopt_layout(layout).await.unwrap();
@@ -120,7 +120,7 @@ impl Cluster {
     }
 }
 
-/// Makes the record of the chunk of sevens unrecognisable. Exactly one file in the disk's folder must hold it.
+/// Corrupts the record header of the chunk whose bytes are all 7. Exactly one file in the disk's folder must hold that chunk.
 #[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
 pub(crate) fn rot_head_of_sevens(folder: &std::path::Path) {
     use std::os::unix::fs::FileExt as _;

@@ -9,21 +9,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For how long a write in progress, or the hint that follows it, explains a missing chunk.
+/// A chunk that has been missing for less than this time may still arrive from its writer, directly or through a repair hint.
 const WRITE_LAG: Duration = Duration::from_secs(10);
 
-/// From when a chunk counts as owed. One that is due at once is known to be damaged, and waits for no write.
+/// Returns when a missing chunk starts to count as overdue ("owed"), given when its repair is `due`. A repair that is due at
+/// once means known damage, which counts immediately. Any other chunk may still be on its way from a writer.
 pub(super) fn owed_from(due: Instant) -> Instant {
     let now = Instant::now();
     if due <= now { now } else { now + WRITE_LAG }
 }
 
-/// The state of one queue.
+/// The work that is left in one repair queue.
 pub(super) struct QueueBacklog {
-    /// Each chunk that it waits for, and from when that is owed. Lost ones are not among them.
+    /// Each queued chunk, and the time from which it counts as overdue. Excludes chunks that are known to be lost.
     pub(super) waiting: Vec<(ChunkId, Instant)>,
     pub(super) lost: usize,
-    /// When an owed chunk last left the queue.
+    /// When an overdue chunk last left the queue.
     pub(super) advanced: Option<Instant>,
 }
 
@@ -36,23 +37,27 @@ impl DiskReplica {
             ..DiskBacklog::default()
         };
         let mut partitions: BTreeSet<PartitionId> = BTreeSet::new();
+
         let chunks = self.inner.missing.backlog();
         let fragments = self.rebuilds().backlog();
         for queue in [chunks, fragments] {
             let mut oldest = now;
             for (chunk, since) in queue.waiting.into_iter().filter(|it| it.1 <= now) {
                 let partition = placement.partition_of(chunk.0);
-                // A full disk keeps its queue, also for the partitions that it has left.
+                // A full disk does not work through its queue, which may therefore still name partitions that the disk has
+                // left.
                 if partitions.contains(&partition) || self.inner.members.keeps_chunks(partition) {
                     partitions.insert(partition);
                     backlog.owed_chunks += 1;
                     oldest = oldest.min(since);
                 }
             }
+
             let idle = now.duration_since(queue.advanced.map_or(oldest, |it| it.max(oldest)));
             backlog.idle_s = backlog.idle_s.max(idle.as_secs());
             backlog.lost_chunks += queue.lost as u64;
         }
+
         backlog.owed_in = partitions.into_iter().collect();
         backlog
     }

@@ -5,17 +5,19 @@
 use ringfort_engine::CachePolicy;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How much a disk caches while nobody reads a chunk from it.
+/// How many bytes of large new chunks a disk puts into the page cache without any chunk being read. Further ones bypass the
+/// cache.
 const UNREAD_BYTES_MAX: u64 = 128 << 20;
-/// Smaller chunks are exempt: once they are read back from the disk, each later read of them costs more.
+/// Chunks below this size are exempt from the budget. If they bypassed the cache and were loaded from the disk instead, every
+/// later read of them would cost more.
 const LARGE_BYTES: u32 = 2 << 20;
 
-/// Counts the bytes of large chunks that asked to be cached since the last read.
+/// Counts the bytes of large chunks whose writers wanted them cached, since a chunk was last read.
 #[derive(Default)]
 pub(super) struct CacheBudget(AtomicU64);
 
 impl CacheBudget {
-    /// How to write a chunk that asks for `wanted`.
+    /// Returns the cache policy for writing a chunk: `wanted`, or `Bypass` if the chunk is large and the budget is used up.
     pub(super) fn admit(&self, wanted: CachePolicy, bytes: u32) -> CachePolicy {
         if wanted == CachePolicy::Keep
             && bytes >= LARGE_BYTES

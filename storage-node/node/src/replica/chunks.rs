@@ -29,18 +29,20 @@ impl DiskReplica {
         }
         self.check_slot(request.partition, request.chunk.id)?;
         verify(&request.chunk, &data).await?;
+
         let is_here = self
             .engine()
             .look_up(|it| it.has_chunk(request.chunk.id))
             .await;
         if is_here.map_err(node_error)? && !self.is_damaged(request.chunk.id) {
-            // Check the epoch again, as below: hashing took time.
+            // Check the epoch again: the partition's members may have changed while the data was being hashed.
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             return Ok(match check_epoch(&guard, request.epoch) {
                 Ok(()) => StoreChunkReply::Stored,
                 Err(refusal) => StoreChunkReply::Refused(refusal),
             });
         }
+
         if self.inner.engine.is_full() {
             return Err(node_error(EngineError::Full));
         }
@@ -49,9 +51,10 @@ impl DiskReplica {
         if is_full_size(&request.chunk) {
             self.inner.engine.expect_chunks();
         }
+
         let commit = {
-            // Check again, and hold the lock until the record has its place in the log. A member that copies the partition in the
-            // next epoch would miss a chunk acknowledged in an epoch that has ended.
+            // Check the epoch again, and hold the lock until the record is queued in the log. If the chunk were acknowledged
+            // after its epoch had ended, a new member that is already copying the partition could miss it.
             let memberships = self.inner.members.memberships();
             let system = BucketId::SYSTEM;
             let guard = self.guard_in(&memberships, request.to, request.partition, system)?;
@@ -69,7 +72,8 @@ impl DiskReplica {
             let caching = self.inner.cache_budget.admit(caching, bytes);
             self.inner.engine.submit_with(chunk, caching)
         };
-        // A separate task: the caller may go away, but the memory must stay reserved until the bytes are written.
+
+        // Wait in a separate task: the caller may be cancelled, but the memory must stay reserved until the bytes are written.
         let stored = tokio::spawn(async move {
             let done = commit.await;
             drop(permit);
@@ -83,7 +87,7 @@ impl DiskReplica {
         Ok(StoreChunkReply::Stored)
     }
 
-    /// A range of a chunk, verified against the disk's checksums.
+    /// Reads a range of a chunk, and verifies it against the disk's checksums.
     pub(crate) async fn fetch_chunk(
         &self,
         request: FetchChunkRequest,
@@ -93,7 +97,7 @@ impl DiskReplica {
         Ok((reply, data.unwrap_or_default()))
     }
 
-    /// A range of a sealed chunk as it is on the disk. The caller checks its tags.
+    /// Reads a range of an encrypted chunk exactly as it is stored. The caller must verify its authentication tags.
     pub(crate) async fn fetch_sealed_chunk(
         &self,
         request: FetchSealedChunkRequest,
@@ -121,6 +125,7 @@ impl DiskReplica {
                 return Ok((FetchChunkReply::Refused(refusal), None));
             }
         }
+
         let end = request
             .from
             .checked_add(request.len)
@@ -131,6 +136,7 @@ impl DiskReplica {
                     "the range exceeds the maximum chunk size",
                 )
             })?;
+
         self.inner.cache_budget.note_read();
         self.engine().note_use();
         match read(request.from..end).await {
@@ -156,7 +162,8 @@ impl DiskReplica {
         Ok(true)
     }
 
-    /// Reads the damaged pieces of lost chunks again. No rebuild replaces them, so only this notices that a read error has passed.
+    /// Reads again the damaged pieces of chunks that cannot be rebuilt, and unmarks those that are intact now. Nothing will
+    /// ever replace these pieces, so this is the only way to notice that a read error was temporary.
     pub(crate) async fn recheck_lost_pieces(&self) {
         let pieces = self.rebuilds().damaged_and_lost();
         for piece in pieces {
@@ -191,7 +198,8 @@ impl DiskReplica {
     }
 }
 
-/// Whether a chunk, or the chunk of a fragment, is as long as can be. Its body then probably goes on.
+/// Whether a chunk has the maximum length, which suggests that more chunks of the same object will follow. For a fragment, this
+/// tests the chunk that it was cut from.
 fn is_full_size(piece: &ChunkRef) -> bool {
     let fragment = FragmentSeal::parse(&piece.digest, piece.len);
     let geometry = fragment.map(|it| it.stripe.geometry);

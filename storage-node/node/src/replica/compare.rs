@@ -1,6 +1,7 @@
-//! A disk's side of anti-entropy: its digests, and the rows and chunks of leaves in which another replica differs.
+//! Answers the requests with which replicas compare their data. Each partition is divided into 32 leaves with their own
+//! checksums. A peer first asks for those checksums (the digest), and then lists the rows and chunks of the leaves that differ.
 //!
-//! Only durable state is shown, and only by a voting replica: one that has lost state must not be used for comparison.
+//! Only durable state is reported, and only by a voting replica. A replica that has lost state must not be used for comparison.
 
 use super::{DiskReplica, node_error};
 use ringfort_engine::compare::LeafMasks;
@@ -17,12 +18,14 @@ use ringfort_wire::message::{
 const EXAMINE: usize = 4_000;
 
 impl DiskReplica {
-    /// For each stripe, a count that grows whenever a digest that this disk has shown may no longer hold.
+    /// Returns a counter for each stripe (group of partitions). It grows whenever a digest in that stripe may have changed, so
+    /// a peer can skip the other stripes.
     pub(crate) fn change_counts(&self) -> ChangeCountsReply {
         if !self.is_taken() {
             return ChangeCountsReply::default();
         }
-        // A new fact or layout can end the disk's vote in any partition.
+        // A new layout, or a change in the stored state of partitions, can end this disk's vote anywhere. So both count as a
+        // change in every stripe.
         let of_all = self.inner.engine.fact_changes() + *self.adoptions().borrow();
         let of_each = self.inner.engine.digest_changes();
         ChangeCountsReply {
@@ -57,7 +60,8 @@ impl DiskReplica {
         Ok(DigestsReply { digests })
     }
 
-    /// The epoch in which this disk votes in a partition as that replica. A merge reads without naming one.
+    /// Returns the epoch in which this disk votes in `partition` as the replica `to`, or `None` if it does not vote there.
+    /// `ANY_EPOCH` skips the check, because merging restored backups must also read disks that do not vote.
     pub(super) fn votes_as(
         &self,
         to: ringfort_ring::quorum::Replica,
@@ -71,7 +75,8 @@ impl DiskReplica {
         (!is_lost).then_some(epoch)
     }
 
-    /// Splits the leaf sets into those in which this disk votes, and the indexes of the rest.
+    /// Returns the requested leaves of the partitions in which this disk votes, and the indexes of the other entries of
+    /// `wanted`.
     fn admitted(&self, wanted: &[LeafSet]) -> (LeafMasks, Vec<u32>) {
         let mut masks = LeafMasks::new();
         let mut refused = Vec::new();
@@ -127,6 +132,7 @@ impl DiskReplica {
             .scanning(move || engine.scan_chunk_leaves(&masks, after, (EXAMINE, limit)))
             .await
             .map_err(node_error)?;
+
         let is_cut = scanned.found.len() > limit;
         let named: Vec<_> = scanned.found.into_iter().take(limit).collect();
         let mut examined = if is_cut {
@@ -134,11 +140,12 @@ impl DiskReplica {
         } else {
             scanned.examined
         };
+
         let slice = self.engine().time_slice();
         let count = named.len();
         let mut chunks = Vec::with_capacity(count);
         for (at, (id, _)) in named.into_iter().enumerate() {
-            // A chunk whose owner is unreadable counts as missing here, and is left to the scrub.
+            // Treat a chunk whose metadata is unreadable as missing. The scrub will repair it.
             if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
                 let chunk = ringfort_types::manifest::ChunkRef {
                     id,
@@ -152,6 +159,7 @@ impl DiskReplica {
                 break;
             }
         }
+
         Ok(ScanChunksReply {
             chunks,
             examined,

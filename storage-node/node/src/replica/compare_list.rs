@@ -10,12 +10,13 @@ use ringfort_wire::message::{
     After, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
 
-/// The largest state that is kept unconverted until it is known whether its row will be sent.
+/// A row whose encoded state has at most this size is converted to a listing entry only if it has to be sent. Larger rows are
+/// converted at once.
 const KEPT_STATE_BYTES: usize = 1_024;
 /// A client's full page, plus the row that shows whether more follow.
 const USUAL_ROWS: usize = 1_001;
 
-/// An item that the walk found.
+/// A listed row, either as it is stored or already converted for the reply.
 enum WalkedItem {
     Row(ListingItem),
     Entry(Box<ListEntry>),
@@ -63,7 +64,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let what = request.list.what;
     let mut held = vec![Shown::default(); usize::from(request.list.shard_count.max(1))];
     let mut all: Vec<(Shard, WalkedItem)> = Vec::with_capacity(USUAL_ROWS);
-    // Only the differing rows must fit in an answer; the rest just take memory.
+    // Only the rows that differ have to fit in the reply, so the walk may collect more than one reply's worth.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {
         let (key, accepted) = (&seen.row.key, seen.row.accepted);
@@ -74,6 +75,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
         all.push((shard, WalkedItem::of(seen, what)?));
         Ok(0)
     })?;
+
     let nothing = Shown::default();
     let shards = request.list.shards.iter().zip(&request.shown);
     let differing: Vec<Shard> = shards
@@ -84,6 +86,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
         })
         .map(|(claim, _)| claim.shard)
         .collect();
+
     let (mut entries, mut bytes): (Vec<ListEntry>, usize) = (Vec::new(), 0);
     let mut examined_to = stopped_at;
     let all = all.into_iter();
@@ -104,6 +107,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
             break;
         }
     }
+
     Ok(CompareListReply::Compared {
         differing,
         entries,

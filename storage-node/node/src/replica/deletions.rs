@@ -1,7 +1,8 @@
-//! Chunks that will be deleted once reads in progress have had time to finish, and the bodies that downloads hold.
+//! Delays the deletion of chunks, so that reads in progress can finish. A long download can delay it further by placing a hold
+//! on its object's body.
 //!
-//! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found. A hold that is
-//! forgotten is renewed within seconds.
+//! This state is only in memory. If a crash loses a deletion, garbage collection finds the chunk later, because each chunk
+//! records its owner. If it loses a hold, the gateway renews that within seconds.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, Mutation};
@@ -15,14 +16,14 @@ use tokio::time::Instant;
 
 /// The maximum number of pending deletions; beyond it, the oldest run early.
 const WAITING_MAX: usize = 1_000_000;
-/// Far more than all gateways have connections.
+/// The maximum number of bodies that downloads can hold. It is far above the number of connections to all gateways.
 const HOLDS_MAX: usize = 1_000_000;
 
 #[derive(Clone)]
 pub(crate) struct Deletions {
     engine: Engine,
     waiting: Arc<Mutex<BTreeSet<(Instant, ChunkId)>>>,
-    /// When each hold lapses.
+    /// For each body that is being downloaded, the time until which its chunks must not be deleted.
     holds: Arc<Mutex<HashMap<BodyOwner, Instant>>>,
 }
 
@@ -43,7 +44,7 @@ impl Deletions {
         {
             drop(waiting);
             let deletions = self.clone();
-            // If it is held, it is left to garbage collection.
+            // If a download still holds the chunk, it is not queued again. Garbage collection deletes it later.
             spawn_boxed(async move { deletions.delete_unless_held(oldest).await });
         }
     }
@@ -63,14 +64,14 @@ impl Deletions {
         }
     }
 
-    /// When the hold on a body lapses, if it has one.
+    /// Returns the time until which a download protects this body from deletion, or `None` if none does.
     pub(crate) fn held_until(&self, body: BodyOwner) -> Option<Instant> {
         let until = self.holds.lock().get(&body).copied();
         until.filter(|until| *until > Instant::now())
     }
 
-    /// Runs the deletions that are due, or all of them if the node is stopping. Held chunks stay even then, because their
-    /// downloads may run through other gateways.
+    /// Runs the deletions that are due, or all of them if the node is stopping. Even then it keeps the chunks that downloads
+    /// hold, because those downloads may continue on other gateways.
     #[boxed]
     pub(crate) async fn run_due(&self, is_stopping: bool) {
         let now = Instant::now();
@@ -93,7 +94,7 @@ impl Deletions {
         waiting.pop_first().map(|(_, chunk)| chunk)
     }
 
-    /// Returns when its hold lapses, if it has one.
+    /// Deletes all pieces of a chunk and returns `None`. If a download holds the chunk, returns the end of that hold instead.
     async fn delete_unless_held(&self, chunk: ChunkId) -> Option<Instant> {
         let pieces = match self.engine.pieces_of(chunk) {
             Ok(pieces) => pieces,
@@ -115,7 +116,7 @@ impl Deletions {
         if self.holds.lock().is_empty() {
             return None;
         }
-        // A piece whose owner cannot be read serves no download either.
+        // If the piece's metadata cannot be read, no download can use the piece either, so treat it as not held.
         let facts = self.engine.chunk_facts(piece).await;
         let facts = facts
             .inspect_err(

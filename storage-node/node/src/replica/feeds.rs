@@ -1,5 +1,5 @@
-//! What one disk knows of all change feeds: its rows with unpublished events, and the logs that it has seen change
-//! (docs/internals/design/feed.md).
+//! Tells gateways where change feeds have work: which rows on this disk have unpublished events, and which event logs have
+//! changed (docs/internals/design/feed.md).
 
 use super::{DiskReplica, node_error};
 use parking_lot::Mutex;
@@ -19,12 +19,12 @@ use std::ops::Bound;
 const PAGE: usize = 500;
 /// The most rows of one bucket that a survey examines.
 const SURVEYED_MAX: usize = 20_000;
-/// An event that is dated further ahead comes from a wrong clock, and may be of any age.
+/// An event that is dated more than this far in the future comes from a wrong clock, so its real age is unknown.
 const AHEAD_MS_MAX: u64 = 1_000;
 /// Sorts after every key, because keys are UTF-8.
 const AFTER_ALL_KEYS: &[u8] = &[0xff];
 
-/// Counts the changes to logs, and remembers the last count of each log.
+/// A counter of all writes to event logs on this disk, and for each log the counter's value at its latest write.
 #[derive(Default)]
 pub(super) struct LogChanges(Mutex<(u64, BTreeMap<BucketId, u64>)>);
 
@@ -35,7 +35,7 @@ impl LogChanges {
         logs.insert(log, *count);
     }
 
-    /// The count, and the logs that have changed since it was `seen`.
+    /// Returns the current count and, if an earlier count `seen` is given, the logs that have changed since then.
     fn since(&self, seen: Option<u64>) -> (u64, Option<Vec<BucketId>>) {
         let (count, logs) = &*self.0.lock();
         let changed = seen.map(|seen| {
@@ -49,7 +49,8 @@ impl LogChanges {
 }
 
 impl DiskReplica {
-    /// Answers a survey. `layout` is the caller's, if this node has the same.
+    /// Reports this disk's unpublished events, and the event logs that have changed since `seen`. Pass a `layout` only if the
+    /// requester has the same version. The reply then also says in which partitions this disk votes.
     pub(crate) async fn survey_feeds(
         &self,
         layout: Option<&Layout>,
@@ -124,6 +125,7 @@ fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, 
                 *known = time_ms.min(*known);
             }
         }
+
         let Some(last) = page.last().filter(|_| page.len() == PAGE) else {
             break;
         };
@@ -139,6 +141,7 @@ fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, 
         }
         page = engine.outbox_keys(Bound::Excluded((last.bucket, after)), PAGE)?;
     }
+
     let pending = oldest
         .into_iter()
         .map(|((bucket, partition), oldest_ms)| PendingEvents {

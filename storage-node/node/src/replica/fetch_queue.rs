@@ -1,4 +1,5 @@
-//! Which chunks a disk has to fetch, and when each is due. `missing.rs` fills the queue and works it off.
+//! The queue of chunks that a disk has to fetch from other replicas, with the time at which each is due. `missing.rs` fills the
+//! queue and does the fetching.
 
 use super::backlog::{QueueBacklog, owed_from};
 use parking_lot::Mutex;
@@ -25,19 +26,20 @@ pub(super) struct MissingChunks {
 #[derive(Default)]
 struct FetchQueue {
     wanted: BTreeMap<ChunkId, WantedChunk>,
-    /// The same chunks ordered by due time, so that the next ones are found quickly even among very many.
+    /// The chunks in `wanted`, ordered by due time, so that the next ones are found quickly even among very many.
     order: BTreeSet<(Instant, ChunkId)>,
     /// Chunks that are damaged here, and that every other replica has reported missing.
     nowhere: BTreeSet<ChunkId>,
-    /// Lists that are stored as chunks, ordered by due time. The chunks that a list names are noted when it is read.
+    /// The chunk lists of large objects that have yet to be read. Such a list is itself stored as chunks. Reading it shows
+    /// which of the object's chunks this disk lacks.
     lists: VecDeque<WantedList>,
     /// Chunks that no replica could deliver. They are lost if an object needs them.
     unfetchable: Vec<(ChunkId, ChunkOwner)>,
-    /// When an owed chunk was last found.
+    /// When an overdue chunk last left the queue.
     advanced: Option<Instant>,
 }
 
-/// The chunks that store a chunk list. This disk need not hold any of them itself.
+/// A large object's chunk list that has yet to be read. The list is itself stored in `chunks`, which may all be on other disks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct WantedList {
     due: Instant,
@@ -51,7 +53,8 @@ pub(super) struct WantedChunk {
     /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
     pub(super) named: Option<(ChunkRef, ChunkOwner)>,
     owed_from: Instant,
-    /// Whether an object needs it and no replica can deliver it. It stays wanted, because a disk may return.
+    /// Whether an object needs this chunk and no replica can deliver it. The chunk stays queued, because a missing disk may
+    /// return.
     is_lost: bool,
 }
 
@@ -90,7 +93,8 @@ impl MissingChunks {
 
     /// Notes that a chunk on this disk is damaged. The other replicas are asked for it, whatever they answered before.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
-        // A lost chunk is asked for regularly. Its holders would otherwise make each other forget the verdict.
+        // Leave a chunk alone if it is already marked as lost. Its replicas keep asking each other for it, and each request
+        // hits the damage again, which would otherwise erase the finding that no other copy exists.
         if self.is_lost(chunk) {
             return;
         }

@@ -1,5 +1,6 @@
-//! A disk's side of dropping tombstones and of the birth bound (docs/internals/design/garbage.md): what it reports, what it
-//! refuses from then on, and what it removes.
+//! A disk's part in garbage collection (docs/internals/design/garbage.md): reporting and dropping tombstones, and raising two
+//! limits that keep delayed writes out. The disk refuses every ballot at or below a partition's *floor*, and every new write
+//! that began before its *birth bound*.
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
@@ -58,8 +59,8 @@ impl DiskReplica {
         })
     }
 
-    /// Locks a register and returns its row. Under the lock, an Accept is either pending or applied. Disk reads happen outside
-    /// the lock.
+    /// Locks a key and returns its current row. While the lock is held, every admitted write is either marked as pending or
+    /// already in the row. The disk is read before the lock is taken.
     fn lock_row(
         &self,
         key: &RowKey,
@@ -73,8 +74,10 @@ impl DiskReplica {
         }
     }
 
-    /// Durably raises the floor of a partition, but not beyond its own clock minus `age_ms`, because that would reject live
-    /// writes. A floor among the ballots that a wrong clock has left far ahead is exempt: they never get old
+    /// Durably raises a partition's floor, the ballot at or below which this disk refuses all writes.
+    ///
+    /// Fails if the floor is less than `age_ms` old, because it could then reject writes in progress. The exception is a floor
+    /// far in the future, where a wrong clock has already pushed this disk's ballots. Waiting would not make such ballots old
     /// (docs/internals/design/clocks.md).
     pub(crate) async fn raise_floor(
         &self,
@@ -85,12 +88,14 @@ impl DiskReplica {
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(RaiseFloorReply::Refused(refusal));
         }
+
         let time = request.floor.time;
         let is_far_ahead = time > Timestamp::from_ms(guard.now_ms).plus_ms(Clock::REACH_MS);
         let is_in_use = time <= self.inner.horizon.granted_up_to().max(guard.floor.time);
         if !(is_far_ahead && is_in_use) {
             check_age("floor", time, &guard, age_ms)?;
         }
+
         if guard.floor < request.floor {
             let raised = self.inner.engine.submit(Mutation::Floor {
                 partition: request.partition,
@@ -98,6 +103,7 @@ impl DiskReplica {
             });
             raised.await.map_err(node_error)?;
         }
+
         // Do not answer in an epoch that has ended in the meantime.
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         Ok(match check_epoch(&guard, request.epoch) {
@@ -106,8 +112,10 @@ impl DiskReplica {
         })
     }
 
-    /// Removes rows that hold exactly the given ballots. The caller has seen the floor durable on all members; it is also checked
-    /// against this disk's own, so that no caller can skip that step.
+    /// Removes each given row if it still has exactly the given ballot.
+    ///
+    /// The caller must first raise the floor (the limit for refusing old ballots) on all members, so that no delayed write can
+    /// bring a row back. This disk checks its own floor, so that no caller can skip that step.
     pub(crate) async fn drop_rows(
         &self,
         request: DropRowsRequest,
@@ -137,8 +145,8 @@ impl DiskReplica {
     ) -> Result<Result<Vec<Commit>, Refusal>, NodeError> {
         let mut commits = Vec::with_capacity(request.rows.len());
         for (key, ballot) in request.rows {
-            // Under the lock, an Accept admitted later follows the removal in the log. One admitted earlier is either pending or
-            // already in the row.
+            // The lock orders the removal against writes to the key. A later write follows the removal in the log, and an
+            // earlier one is either pending or already in `row`.
             let (shard, row) = self.lock_row(&key)?;
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -150,16 +158,19 @@ impl DiskReplica {
                     ..stale_epoch(&guard)
                 }));
             }
+
             let is_it =
                 row.is_some_and(|row| row.ballot == ballot && row.partition == request.partition);
             if is_it && shard.pending(&key).is_none() {
                 commits.push(self.inner.engine.submit(Mutation::DropRow { key, ballot }));
             }
         }
+
         Ok(Ok(commits))
     }
 
-    /// Durably adopts a birth bound, then promises as usual.
+    /// Stores a birth bound, and then handles the Prepare as usual. From then on, this disk refuses new writes to the partition
+    /// that began before the bound.
     pub(crate) async fn prepare_bound(
         &self,
         request: PrepareBoundRequest,
@@ -188,9 +199,10 @@ impl DiskReplica {
     }
 }
 
-/// Paged walks for a pass over a disk.
+/// The scans with which garbage collection goes through a disk, a page at a time.
 impl DiskReplica {
-    /// Rows after `after` that may be garbage, at most `examine`. In the buckets in `whole`, that means all rows.
+    /// Returns the next rows that may be garbage, examining at most `examine` rows. For the buckets in `whole`, it returns
+    /// every row.
     pub(crate) async fn walk_rows(
         &self,
         after: Option<ScanCursor>,
@@ -204,8 +216,8 @@ impl DiskReplica {
         walked.await.map_err(node_error)
     }
 
-    /// Chunks after `after` whose partition is `wanted`, with their owners; examines at most `examine`. A chunk whose record is
-    /// unreadable is left to the scrub.
+    /// Examines the next `examine` chunks, and returns those that `wanted` accepts, with their owners. Skips chunks whose
+    /// record is unreadable; the scrub repairs those.
     pub(crate) async fn walk_chunks(
         &self,
         after: Option<ChunkId>,
@@ -220,6 +232,7 @@ impl DiskReplica {
         let walked = walked.await.map_err(node_error)?;
         let last = walked.last().map(|(id, _)| *id);
         let examined = last.filter(|_| walked.len() == examine);
+
         let mut found = Vec::new();
         for (id, partition) in walked {
             if wanted(id, partition)
@@ -236,14 +249,16 @@ impl DiskReplica {
         Ok(ScanBatch { found, examined })
     }
 
-    /// A key's state as this disk durably holds it, chosen or not; `None` if it is missing or unreadable.
+    /// Returns a key's state as stored on this disk, which may differ from what a majority has agreed on. Returns `None` if the
+    /// row is missing or unreadable.
     pub(crate) fn own_state(&self, row: &RowKey) -> Option<KeyState> {
         let row = self.inner.engine.row(row).ok().flatten()?;
         KeyState::decode(&row.state).ok()
     }
 
-    /// Older versions of a key on this disk: some of those created after the owner's operation began (the earliest, if there are
-    /// few), or the newest if the owner is an upload.
+    /// Returns up to `count` older versions of the owner's key from this disk, newest first, choosing those that the owner most
+    /// likely wrote. For a single write, the search goes back from shortly after the write began. For a multipart upload, it
+    /// starts at the newest.
     pub(crate) fn own_versions(&self, owner: &ChunkOwner, count: usize) -> Vec<KeyState> {
         /// A version is usually created within this time after its operation began.
         const SOON_MS: u64 = 1_000;

@@ -1,8 +1,8 @@
-//! Which generation of each bucket's rules this disk holds (docs/internals/design/buckets.md).
+//! Tracks each bucket's generation on this disk. The generation is a counter that rises when the bucket is removed or its
+//! settings change (docs/internals/design/buckets.md).
 //!
-//! Once a request shows a higher generation, nothing older is admitted, and nothing is answered in the new one until it is
-//! durable. The log is ordered: once the generation's record is durable, every Accept admitted before it is durable too, or has
-//! failed.
+//! Once a request carries a higher generation, the disk refuses requests with lower ones. It answers in the new generation only
+//! when that is durable. The log is written in order, so by then every write admitted earlier is durable too, or has failed.
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::{Commit, Engine, EngineError, Mutation};
@@ -16,7 +16,7 @@ pub(super) struct Generations {
     shown: RwLock<HashMap<BucketId, Generation>>,
 }
 
-/// Held from an Accept's check until it has its place in the log, so that no generation rises in between.
+/// A lock that keeps all bucket generations from rising. A write holds it from its check until its record is queued in the log.
 pub(super) struct Admission<'a> {
     shown: RwLockReadGuard<'a, HashMap<BucketId, Generation>>,
 }
@@ -40,7 +40,8 @@ impl Generations {
         self.admission().held(engine, bucket)
     }
 
-    /// Durably raises the generation to at least `generation`. On return, all older requests have been decided.
+    /// Durably raises the bucket's generation to at least `generation`. On return, every write that was admitted under an older
+    /// generation is durable or has failed.
     pub(super) async fn adopt(
         &self,
         engine: &Engine,
@@ -50,11 +51,11 @@ impl Generations {
         if engine.generation(bucket) >= generation {
             return Ok(());
         }
-        // Or every request would leave a record in the queue of a hung disk.
+        // Fail early. Otherwise every request would add a record to the queue of a hung disk.
         engine.check_writes()?;
         let commit = self.show(engine, bucket, generation);
         commit.await?;
-        // It is durable, so the engine reports it from now on.
+        // The generation is durable, so the engine reports it from now on and the entry in memory can go.
         let mut shown = self.shown.write();
         if shown
             .get(&bucket)

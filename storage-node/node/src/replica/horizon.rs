@@ -1,4 +1,7 @@
-//! Keeps the promise horizon ahead of need (docs/internals/design/register.md): one fsync covers a second of promises.
+//! Maintains a disk's horizon: a durable time beyond which the disk promises no ballot (docs/internals/design/register.md).
+//!
+//! Promises are kept only in memory, so after a restart the disk refuses all ballots up to the horizon. The horizon is recorded
+//! a second in advance, so that one fsync covers many promises.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};
@@ -10,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
-/// How often a disk that accepts without promising raises its horizon.
+/// How often a disk raises its recorded horizon while it accepts writes, even if no promise requires that. An old copy of the
+/// disk is then recognisable by its lower horizon.
 const SHOWN_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct HorizonKeeper {
@@ -20,9 +24,9 @@ pub(super) struct HorizonKeeper {
 struct Shared {
     engine: Engine,
     state: Mutex<Horizon>,
-    /// When it was last raised since startup.
+    /// When the horizon was last raised, or `None` if it has not been raised since startup.
     raised_at: Mutex<Option<Instant>>,
-    /// One record at a time. A caller that had to wait usually finds that it is already covered.
+    /// Held while a new horizon is written. A caller that had to wait usually finds that the new horizon covers its ballot too.
     recording: Arc<AsyncMutex<()>>,
 }
 
@@ -40,10 +44,14 @@ impl Shared {
     }
 }
 
-/// Raises the horizon of a disk that is being opened and whose anchor has lost a slot. This release writes each horizon to both
-/// slots before it promises anything up to it; earlier releases wrote only one, which may be the lost one. They promised no
-/// further than their clock allowed, so the current clock gives a safe limit. The horizon must be durable before it is reported;
-/// otherwise the next start would find a lower one, and look like an old copy of the disk. Blocks.
+/// Records a safe horizon (upper limit of all promises) when a disk opens and one of the two slots of its anchor file is
+/// damaged. Blocks.
+///
+/// This release writes each horizon to both slots before it relies on it. Earlier releases wrote only one slot, which may be
+/// the damaged one. They promised no further ahead than their clock allowed, so the current clock gives a safe limit.
+///
+/// The horizon must be durable before it is reported. Otherwise the next start would find a lower one, and the disk would look
+/// like an old copy of itself.
 pub(super) fn cover_bad_slot(
     engine: &Engine,
     now_ms: u64,
@@ -70,7 +78,7 @@ impl HorizonKeeper {
         self.shared.state.lock().refused_up_to()
     }
 
-    /// Nothing above it has been promised.
+    /// Returns the horizon that is recorded on disk. No ballot with a later time has been promised.
     pub(super) fn granted_up_to(&self) -> Timestamp {
         self.shared.state.lock().recorded()
     }
@@ -79,7 +87,8 @@ impl HorizonKeeper {
         self.shared.state.lock().wait_ms(now_ms, max_skew_ms)
     }
 
-    /// Whether a promise at `wanted` may be given now. Under load it also renews the horizon early, in the background.
+    /// Whether the recorded horizon reaches `wanted`, so that a ballot of that time may be promised at once. If the horizon is
+    /// nearly used up, this also starts renewing it in the background.
     pub(super) fn covers(&self, wanted: Timestamp) -> bool {
         let state = *self.shared.state.lock();
         if !state.covers(wanted) {
@@ -99,7 +108,8 @@ impl HorizonKeeper {
         true
     }
 
-    /// Records a horizon that covers `wanted`, which must have passed the clock check.
+    /// Durably raises the horizon to at least `wanted`. The caller must have checked that `wanted` is not too far ahead of the
+    /// clock.
     pub(super) async fn cover(&self, wanted: Timestamp) -> Result<(), EngineError> {
         if self.shared.state.lock().covers(wanted) {
             return Ok(());
@@ -112,14 +122,17 @@ impl HorizonKeeper {
         self.shared.record(state.next(wanted)).await
     }
 
-    /// Whether [`HorizonKeeper::show_life`] has nothing to do.
+    /// Whether the horizon reaches `wanted` and was raised recently, so that [`HorizonKeeper::show_life`] has nothing to do.
     pub(super) fn has_shown_life(&self, wanted: Timestamp) -> bool {
         let is_covered = self.shared.state.lock().covers(wanted);
         is_covered && self.shared.shows_life()
     }
 
-    /// Called after an Accept at `wanted`, which may have come without a promise, as when an old value is replayed. Raises the
-    /// horizon so that it tells this disk from any copy of it that is more than about a second old.
+    /// Raises the horizon to cover `wanted`, or by one tick if it has not risen for a second. Call this after accepting a
+    /// write.
+    ///
+    /// An old copy of a disk is recognised by its lower horizon. Some writes, such as repairs, come without a promise and would
+    /// otherwise leave the horizon unchanged.
     pub(super) async fn show_life(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
         if self.shared.shows_life() {

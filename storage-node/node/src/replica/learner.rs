@@ -1,8 +1,8 @@
-//! A disk's side of a move: what a new member adopts and copies, what an old one shows it, and what a former one deletes
-//! (docs/internals/design/moves.md).
+//! A disk's part in moving a partition (docs/internals/design/moves.md). A new member stores copies, an old member serves them,
+//! and a former member deletes its data.
 //!
-//! Every step is durable before the next begins, and each may be repeated after a crash. The identity is adopted last, and
-//! "synced" is recorded last of all.
+//! Every step is durable before the next begins, and each may be repeated after a crash. A new member first stores the old
+//! members' limits on writes, then records that it has joined, and finally that it has copied everything ("synced").
 
 use super::{DiskReplica, node_error};
 use futures_util::future::try_join_all;
@@ -24,20 +24,21 @@ use std::collections::BTreeSet;
 
 /// How many rows or chunks one piece of a pass examines.
 const EXAMINE: usize = 4_000;
-/// All leaves of a partition.
+/// The bit mask that selects all 32 leaves (subdivisions) of a partition.
 const ALL_LEAVES: u32 = u32::MAX;
 
-/// A partition that this disk must copy before its move may end.
+/// A partition that is moving, and that this disk must copy before the move can end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Learning {
     pub(crate) partition: PartitionId,
     pub(crate) epoch: Epoch,
     pub(crate) own: Replica,
-    /// The old members: what a majority of them holds is copied.
+    /// The members from before the move. This disk copies the rows that a majority of them holds.
     pub(crate) old: Vec<Replica>,
 }
 
-/// What a new member adopts before it votes: the highest values among a majority of the old members.
+/// The limits that a new member takes over before it votes, so that it refuses the same old writes as the old members. Each is
+/// the highest value among a majority of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Adoption {
     pub(crate) floor: Ballot,
@@ -59,6 +60,7 @@ impl DiskReplica {
             let Some((epoch, own)) = self.inner.members.membership_in(partition) else {
                 continue;
             };
+
             let facts = self.inner.engine.partition(partition);
             let is_due = epoch == row.epoch
                 && facts.synced < epoch
@@ -76,13 +78,15 @@ impl DiskReplica {
         learning
     }
 
-    /// Whether this disk still has to adopt before it may vote in the partition.
+    /// Whether this disk has yet to take over the old members' limits (an [`Adoption`]). It may not vote in the partition until
+    /// then.
     pub(crate) fn must_adopt(&self, learning: &Learning) -> bool {
         let facts = self.inner.engine.partition(learning.partition);
         facts.joined < learning.own.joined
     }
 
-    /// What a new member must adopt, for each partition in which this disk votes in exactly the given epoch.
+    /// Returns the limits that a new member must take over from this disk. Answers only for the partitions in which this disk
+    /// votes in exactly the requested epoch.
     pub(crate) fn sync_facts(
         &self,
         request: &SyncFactsRequest,
@@ -93,8 +97,9 @@ impl DiskReplica {
                 "too many partitions in one request",
             ));
         }
+
         let engine = &self.inner.engine;
-        // Check the epoch first: any promise made before it is then below the horizon, which is read afterwards.
+        // Check the epochs before reading the horizon. The horizon then covers every promise that was made in an earlier epoch.
         let facts = request.replicas.iter().map(|(to, partition, epoch)| {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             is_this.then(|| {
@@ -103,6 +108,7 @@ impl DiskReplica {
             })
         });
         let facts = facts.collect();
+
         let limit = SyncFactsRequest::GENERATIONS_MAX;
         let mut generations = engine.generations(request.after, limit + 1);
         let has_more = generations.len() > limit;
@@ -115,14 +121,14 @@ impl DiskReplica {
         })
     }
 
-    /// Where records are in this disk's log.
+    /// Returns the positions of records in this disk's log, so that the caller can fetch them in that order.
     pub(crate) async fn locate(&self, request: LocateRequest) -> Result<LocateReply, NodeError> {
         let located = self.inner.engine.locate(request.records).await;
         let positions = located.map_err(node_error)?;
         Ok(LocateReply { positions })
     }
 
-    /// Complete rows, as many as fit in one answer and can be read in time.
+    /// Returns the requested rows with their inline bodies. Stops early if the reply is full or the time slice is over.
     pub(crate) async fn fetch_rows(
         &self,
         request: FetchRowsRequest,
@@ -133,6 +139,7 @@ impl DiskReplica {
                 "too many rows in one request",
             ));
         }
+
         let engine = &self.inner.engine;
         let (mut found, slice) = (Vec::new(), engine.time_slice());
         let (mut state_bytes, mut body_bytes) = (0_usize, 0_usize);
@@ -153,6 +160,7 @@ impl DiskReplica {
             }
             found.push(row);
         }
+
         engine.prefetch_bodies(&found).await.map_err(node_error)?;
         let (mut rows, slice) = (Vec::with_capacity(found.len()), engine.time_slice());
         let mut bodies = Vec::with_capacity(body_bytes);
@@ -176,16 +184,18 @@ impl DiskReplica {
                 body_len: u32::try_from(body.len()).unwrap_or(u32::MAX),
             }));
         }
+
         Ok((FetchRowsReply { rows }, bodies.into()))
     }
 
-    /// Deletes the rows left from earlier memberships in these partitions: a returning replica always starts empty. Its chunks
-    /// stay, because chunks never change.
+    /// Deletes this disk's rows in these partitions, and returns how many. A disk that joins a partition again must start
+    /// without its outdated rows. Its chunks can stay, because chunks never change.
     pub(crate) async fn discard_rows(
         &self,
         partitions: &[PartitionId],
     ) -> Result<u64, EngineError> {
-        // Usually there are none, and scanning the whole index to find that out would delay the new member's vote.
+        // Usually these partitions have no rows here. Scanning the whole index to find that out would delay the new member's
+        // vote.
         let has_any = |partition: &PartitionId| {
             let held = self.inner.engine.digest(*partition);
             !held.rows.is_empty()
@@ -194,6 +204,7 @@ impl DiskReplica {
         if partitions.is_empty() {
             return Ok(0);
         }
+
         let masks = all_leaves(&partitions);
         let mut after: Option<RowKey> = None;
         let mut dropped = 0;
@@ -205,6 +216,7 @@ impl DiskReplica {
                     engine.scan_row_leaves(&wanted, from.as_ref(), (EXAMINE, EXAMINE))
                 })
                 .await?;
+
             let mut commits = Vec::with_capacity(scanned.found.len());
             for (key, _, ballot) in scanned.found {
                 commits.push(self.inner.engine.submit(Mutation::DropRow { key, ballot }));
@@ -213,6 +225,7 @@ impl DiskReplica {
                 commit.await?;
                 dropped += 1;
             }
+
             after = scanned.examined;
             if after.is_none() {
                 return Ok(dropped);
@@ -257,9 +270,11 @@ impl DiskReplica {
         }
     }
 
-    /// Durably stores what new members adopt, then their identities; from then on this disk votes there. The floors are above
-    /// anything that the old members may have promised, so this disk refuses whatever they might have had to refuse. Only copies
-    /// are stored below them.
+    /// Makes this disk a voting member of new partitions. It first stores the limits taken from the old members, and then
+    /// records that it has joined.
+    ///
+    /// Each floor is above every ballot that the old members may have promised, so this disk keeps their promises by refusing
+    /// all writes up to the floor. Only rows that it copies may have lower ballots.
     pub(crate) async fn adopt_as_new(
         &self,
         adoptions: &[(Learning, Adoption)],
@@ -267,7 +282,8 @@ impl DiskReplica {
     ) -> Result<(), EngineError> {
         self.adopt_facts(adoptions, generations).await?;
         let engine = &self.inner.engine;
-        // Submitted only once the facts are durable, so that an identity is never found without the facts that it depends on.
+        // Record the joins only now that the limits are durable. Otherwise a crash could leave a voting member without its
+        // limits.
         let mut commits = Vec::new();
         for (learning, _) in adoptions {
             commits.push(engine.submit(Mutation::Joined {
@@ -286,19 +302,21 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably raises floors, birth bounds and generations to the given values. Never lowers any.
+    /// Durably raises the limits below which this disk refuses writes: each partition's floor and birth bound, and each
+    /// bucket's generation. Never lowers any.
     pub(crate) async fn adopt_facts(
         &self,
         adoptions: &[(Learning, Adoption)],
         generations: &[(BucketId, Generation)],
     ) -> Result<(), EngineError> {
         let engine = &self.inner.engine;
-        // Concurrently, so that they share fsyncs: a cluster that has removed many buckets has many generations.
+        // Raise the generations concurrently, so that they share fsyncs. There may be many: each removed bucket leaves one.
         let raised = generations.iter().map(|(bucket, generation)| {
             let held = &self.inner.generations;
             held.adopt(engine, *bucket, *generation)
         });
         try_join_all(raised).await?;
+
         let mut commits = Vec::new();
         for &(Learning { partition, .. }, Adoption { floor, bound }) in adoptions {
             let held = engine.partition(partition);
@@ -310,6 +328,7 @@ impl DiskReplica {
                 commits.push(engine.submit(Mutation::Bound { partition, bound }));
             }
         }
+
         for commit in commits {
             commit.await?;
         }
@@ -322,8 +341,8 @@ impl DiskReplica {
         Ok(row.is_some_and(|row| row.ballot >= ballot))
     }
 
-    /// Stores a copy of a row that is known to be chosen, even below the floor or a promise. A copy older than the stored row
-    /// changes nothing: the engine keeps the highest ballot.
+    /// Stores a row that was copied from another disk. The value is already decided, so promises and floors do not apply. A
+    /// copy that is older than the stored row changes nothing, because the engine keeps the highest ballot.
     pub(crate) async fn copy_row(
         &self,
         learning: &Learning,
@@ -366,10 +385,12 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably joins the partitions that a recovery gave this disk with no member to adopt from, and returns how many. The disk
-    /// starts empty if no member survived. It also starts empty if an older member did, because it had not copied anything yet,
-    /// and rows from an earlier membership would resurrect deleted data. Otherwise it starts with the rows that it can read.
-    /// Skips partitions that are still being copied under the previous layout (`copying`).
+    /// Starts voting in the partitions that `unsafe-recover` has assigned to this disk without a majority to copy from, and
+    /// returns how many. Skips those that are still being copied under the previous layout (`copying`).
+    ///
+    /// If no member survived, the disk starts empty. It also starts empty if a member that joined earlier survived: this disk
+    /// had not copied anything yet, and rows from an earlier membership would bring deleted data back. Otherwise it keeps the
+    /// rows that it can read.
     pub(crate) async fn begin_recovered(
         &self,
         layout: &Layout,
@@ -380,6 +401,7 @@ impl DiskReplica {
             let lost = self.inner.engine.lost_up_to(*partition);
             !copying.contains(partition) && lost.is_none_or(|lost| lost < own.joined)
         });
+
         let has_older = |partition: PartitionId, own: &Replica| {
             let row = layout.row(partition);
             let mut members = row.into_iter().flat_map(|row| row.deciders());
@@ -393,6 +415,7 @@ impl DiskReplica {
         if !empty.is_empty() {
             self.discard_rows(&empty).await?;
         }
+
         let joined = new.iter().map(|(partition, _, own)| {
             self.inner.engine.submit(Mutation::Joined {
                 partition: *partition,
@@ -402,30 +425,35 @@ impl DiskReplica {
         for commit in joined.collect::<Vec<_>>() {
             commit.await?;
         }
+
         for (partition, epoch, own) in &new {
             self.inner.members.open(*partition, *epoch, *own);
         }
         Ok(new.len())
     }
 
-    /// The partitions, in order, that have permanently moved from this disk to others and of which it still holds data.
+    /// Returns, in order, the partitions that have moved away for good but still have data on this disk.
     ///
-    /// Excludes those that a recovery took from it: their new holders did not copy from this disk, so it may have the last copy.
+    /// Excludes partitions that `unsafe-recover` took from this disk. Their new members did not copy from it, so it may have
+    /// the last copy.
     pub(crate) fn left_behind(&self, layout: &Layout) -> Vec<(PartitionId, PartitionFacts)> {
         let mut left = Vec::new();
         let own = layout.disk(self.id());
         if own.is_some_and(|(_, own)| own.standing == DiskStanding::Out) && layout.era > Era(0) {
             return left;
         }
+
         for number in 0..layout.partition_count() {
             let partition = PartitionId(number);
             let Some(row) = layout.row(partition) else {
-                // Its pool has been dropped, but a disk that was out or had just left may still hold garbage of it.
+                // The partition's pool has been dropped, but a disk that was out or had just left may still hold some of its
+                // chunks.
                 if !self.inner.engine.digest(partition).chunks.is_empty() {
                     left.push((partition, self.inner.engine.partition(partition)));
                 }
                 continue;
             };
+
             // This runs on idle disks too, so the cheapest tests come first.
             let is_own = |member: &Member| Some(usize::from(member.disk)) == own.map(|(at, _)| at);
             if row.is_joint() || row.wanted().iter().any(is_own) || is_recovered(layout.era, row) {
@@ -435,7 +463,8 @@ impl DiskReplica {
             if held.rows.is_empty() && held.chunks.is_empty() {
                 continue;
             }
-            // Only once this disk has applied the layout that removes it.
+
+            // The partition counts as left only once this disk has applied the layout that removes it as a member.
             let facts = self.inner.engine.partition(partition);
             let has_left = self.inner.members.replica_in(partition).is_none();
             if has_left && facts.epoch == row.epoch && facts.joined > Epoch(0) {
@@ -445,7 +474,8 @@ impl DiskReplica {
         left
     }
 
-    /// Durably ends this disk's identities in partitions that it has left, before their data is deleted.
+    /// Durably records that this disk may no longer vote in the partitions that it has left. Call this before deleting their
+    /// data.
     pub(crate) async fn end_identities(
         &self,
         left: &[(PartitionId, PartitionFacts)],

@@ -1,5 +1,6 @@
-//! The Prepares that are waiting for a register. They proceed in the order of their ballots, because a promise to a higher one
-//! would refuse all the others (docs/internals/design/register.md). This only delays answers, so safety does not depend on it.
+//! Queues the Prepare requests that wait for the same key. The lowest ballot goes first, because once a higher one is promised,
+//! all lower ones must be refused (docs/internals/design/register.md). This only delays answers, so safety does not depend on
+//! it.
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
@@ -9,11 +10,11 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-/// One line per register that has waiters; usually there is none.
+/// For each key, the ballots of the Prepare requests that wait for it. Usually empty.
 #[derive(Default)]
 pub(super) struct PrepareQueues(Mutex<HashMap<RowKey, BTreeMap<Ballot, Arc<Notify>>>>);
 
-/// A place in a line, until it is dropped.
+/// A Prepare request's place in its key's queue. Dropping it leaves the queue and wakes the requests behind it.
 pub(super) struct QueueEntry<'a> {
     lines: &'a PrepareQueues,
     key: &'a RowKey,
@@ -32,7 +33,7 @@ impl PrepareQueues {
         }
     }
 
-    /// If a lower ballot is waiting: resolves when the first in line has left.
+    /// If a lower ballot is waiting for `key`, returns a future that resolves when the lowest one has left the queue.
     pub(super) fn ahead_of(&self, key: &RowKey, ballot: Ballot) -> Option<OwnedNotified> {
         let lines = self.0.lock();
         let (_, left) = lines.get(key)?.range(..ballot).next()?;
@@ -43,7 +44,7 @@ impl PrepareQueues {
 impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         let mut lines = self.lines.0.lock();
-        // A duplicate of this Prepare may have given the place up already.
+        // A duplicate of this Prepare shares its entry, and may have removed it already.
         let Some(line) = lines.get_mut(self.key) else {
             return;
         };

@@ -1,4 +1,4 @@
-//! Stores a chunk, or a piece of one, as a link to an equal one on this disk.
+//! Stores a chunk or fragment without copying bytes, as a link to identical data that is already on this disk.
 
 use super::{DiskReplica, check_epoch, node_error};
 use ringfort_engine::{ChunkFacts, EngineError, Mutation};
@@ -23,23 +23,28 @@ impl DiskReplica {
             return Ok(LinkChunkReply::Refused(refusal));
         }
         self.check_slot(partition, id)?;
+
         let source = source_piece(request.source.id, id)
             .filter(|_| self.partition_of_chunk(id) == Some(partition))
             .ok_or_else(|| {
                 let why = "a link needs a new id of its source's kind and partition";
                 NodeError::new(NodeErrorCode::Malformed, why)
             })?;
+
         let engine = self.engine();
         let is_here = engine.look_up(|it| it.has_chunk(id)).await;
         let is_stored = is_here.map_err(node_error)? && !self.is_damaged(id);
         let held = engine.chunk_facts(source).await.map_err(node_error)?;
+
         let commit = {
-            // As for a whole chunk: check again, and hold the lock until the record has its place in the log.
+            // As in `store_chunk`: check the epoch again, and hold the lock so that it cannot change until the record is
+            // queued.
             let memberships = self.inner.members.memberships();
             let guard = self.guard_in(&memberships, to, partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
                 return Ok(LinkChunkReply::Refused(refusal));
             }
+
             if is_stored {
                 return Ok(LinkChunkReply::Linked);
             }
@@ -49,6 +54,7 @@ impl DiskReplica {
             if !is_piece_of(&request.source, source, &held) {
                 return Ok(LinkChunkReply::Declined(LinkObstacle::Different));
             }
+
             engine.check_writes().map_err(node_error)?;
             engine.submit(Mutation::Link {
                 id,
@@ -59,6 +65,7 @@ impl DiskReplica {
                 source,
             })
         };
+
         match commit.await {
             Ok(()) => {
                 self.note_stored(id);
@@ -70,11 +77,12 @@ impl DiskReplica {
     }
 }
 
-/// The piece of `source` that has the bytes of the new piece `id`. `None` if the two cannot be linked.
+/// Returns the id of the piece of `source` that the new piece `id` can link to: fragment 2 for fragment 2, for example. Returns
+/// `None` if the two cannot be linked.
 fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     let piece = match (PieceId::parse(source.0), PieceId::parse(id.0)) {
         (None, None) => source,
-        // The slots of a small chunk depend on its id, so a link could land in the wrong one.
+        // Small chunks are never linked. Their ids determine which disks hold them, so the link could be on the wrong disk.
         (Some(source), Some(id))
             if source.piece() == Piece::Whole && id.piece() != Piece::Small =>
         {
@@ -85,12 +93,13 @@ fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     (piece != id).then_some(piece)
 }
 
-/// Whether what a disk holds under the id `piece` is that piece of `chunk`.
+/// Whether the stored record `held`, whose id is `piece`, really contains that piece of `chunk`.
 fn is_piece_of(chunk: &ChunkRef, piece: ChunkId, held: &ChunkFacts) -> bool {
     let Some(Piece::Fragment(index)) = PieceId::parse(piece.0).map(PieceId::piece) else {
         return (held.len_bytes, held.digest) == (chunk.len, chunk.digest);
     };
-    // A manifest has no digests of fragments. Each of those names its index, and its chunk's salt and length.
+    // `chunk` does not include the digests of its fragments. But a fragment's digest encodes its index and identifies its chunk
+    // by salt and length, so compare those.
     let chunk_seal = ChunkSeal::parse(&chunk.digest, chunk.len);
     let fragment_seal = FragmentSeal::parse(&held.digest, held.len_bytes);
     chunk_seal
@@ -147,6 +156,7 @@ mod tests {
             len: 1_024,
             digest: seal.to_digest(),
         };
+
         let is_second = |salt, chunk_len, index| {
             let geometry = Geometry::new(chunk_len, 2).unwrap();
             let fragment = FragmentSeal {
@@ -169,6 +179,7 @@ mod tests {
             };
             is_piece_of(&chunk, id(1, Piece::Fragment(1)), &held)
         };
+
         assert!(is_second(seal.salt, 1_024, 1));
         assert!(!is_second([7; 16], 1_024, 1));
         assert!(!is_second(seal.salt, 2_048, 1));

@@ -21,13 +21,14 @@ use std::ops::Bound;
 
 /// Rows that a cursor fetches at a time.
 const BATCH: usize = 256;
-/// Rows that a cursor fetches after a jump over a common prefix or a key's versions: the next jump may come after one row.
+/// How many rows a cursor fetches after it has skipped a common prefix or a key's versions. The batch is small, because the
+/// very next row may cause another skip.
 const BATCH_AFTER_JUMP: usize = 4;
-/// The same near the expected end of a page.
+/// How many rows a cursor fetches at a time near the expected end of a page.
 const BATCH_NEAR_END: usize = 16;
 /// The maximum number of entries in one answer, whatever was requested: it must fit in a frame.
 pub(super) const ENTRIES_MAX: usize = 5_000;
-/// Their maximum size in bytes: half of a frame.
+/// The maximum total size of the entries in one answer: half of a network frame.
 pub(super) const BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The maximum number of rows that one answer examines, whatever was requested.
 const EXAMINE_MAX: u32 = 50_000;
@@ -47,7 +48,8 @@ pub(crate) async fn list(
     .await
 }
 
-/// The disks' engines, each with the shards requested from it; or the shard whose claim is refused.
+/// Returns the engine of each requested disk, with the shards to list on it. If a disk refuses a shard, for example because of
+/// a wrong epoch, returns that shard and the refusal instead.
 pub(super) async fn sources(
     disks: &[DiskReplica],
     request: &ListRequest,
@@ -58,6 +60,7 @@ pub(super) async fn sources(
             "the delimiter is empty",
         ));
     }
+
     let mut sources = Vec::new();
     for disk in disks {
         let claims: Vec<ShardClaim> = request
@@ -69,6 +72,7 @@ pub(super) async fn sources(
         if claims.is_empty() {
             continue;
         }
+
         disk.adopt_generation(request.bucket, request.generation)
             .await?;
         for claim in &claims {
@@ -77,6 +81,7 @@ pub(super) async fn sources(
                 return Ok(Err((claim.shard, refusal)));
             }
         }
+
         let mut is_asked = vec![false; usize::from(request.shard_count.max(1))];
         for claim in &claims {
             if let Some(it) = is_asked.get_mut(usize::from(claim.shard.0)) {
@@ -85,6 +90,7 @@ pub(super) async fn sources(
         }
         sources.push((disk.inner.engine.clone(), is_asked));
     }
+
     let named: HashSet<_> = request.shards.iter().map(|claim| claim.to.disk).collect();
     if named
         .iter()
@@ -113,8 +119,10 @@ pub(super) async fn walking<T: Send + 'static>(
 }
 
 impl DiskReplica {
-    /// Checks the epoch and generation for one shard. If the shard's replica here is lost, the result is also a refusal, with the
-    /// claimed epoch: one such shard must not keep this node's other shards from being listed or raised.
+    /// Checks the request's epoch and generation for one shard.
+    ///
+    /// If this disk no longer votes for the shard, returns a refusal with the claimed epoch instead of an error. An error would
+    /// fail the request for all other shards on this node too.
     fn admit_shard(
         &self,
         bucket: BucketId,
@@ -141,7 +149,8 @@ impl DiskReplica {
         }
     }
 
-    /// Adopts a bucket's generation on this disk, and answers one shard's claim.
+    /// Raises a bucket's generation on this disk. Returns a refusal if the request's epoch or generation is wrong for this
+    /// shard.
     pub(crate) async fn raise(
         &self,
         request: &RaiseRequest,
@@ -168,7 +177,7 @@ struct Cursor {
     batch_len: usize,
     /// How many rows the page is likely to need from this disk.
     expected: usize,
-    /// How many it has read.
+    /// How many rows this cursor has read.
     fetched: usize,
     next: Option<Bound<Vec<u8>>>,
 }
@@ -188,6 +197,7 @@ impl Cursor {
                 self.batch_len,
                 is_sparse(request),
             )?;
+
             if rows.len() == self.batch_len
                 && let Some(last) = rows.last()
             {
@@ -195,6 +205,7 @@ impl Cursor {
             }
             self.fetched += rows.len();
             self.batch = rows.into();
+
             let distance = self.expected.abs_diff(self.fetched);
             self.batch_len = distance
                 .clamp(BATCH_NEAR_END, BATCH)
@@ -203,7 +214,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Whether it would have to read on, and has no time left.
+    /// Whether the cursor needs another batch but has used up its time slice.
     fn is_out_of_time(&self) -> bool {
         self.batch.is_empty() && self.next.is_some() && self.slice.is_over()
     }
@@ -236,7 +247,7 @@ pub(super) struct ListingItem {
     pub(super) row: ListedRow,
     pub(super) shard: Shard,
     pub(super) prefix: Option<String>,
-    /// Set if the state had to be decoded, which a listing of objects avoids.
+    /// The decoded state of the row. It is `None` in a listing of objects, which avoids decoding.
     state: Option<Box<KeyState>>,
 }
 
@@ -282,7 +293,8 @@ impl Walk {
         };
         let shard = placement::shard_of(key, request.shard_count);
         let is_asked = |cursor: &Cursor| cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
-        // Several disks may hold the key. The requested row comes first, because the page may end after any row.
+        // Several disks may hold the key. Return the row of the disk that was asked for this shard first. If the page ended
+        // after another disk's row, the next page would start after the key and miss it.
         let holds = |cursor: &Cursor| cursor.head() == Some(key);
         let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
         let index = asked.or_else(|| self.cursors.iter().position(holds));
@@ -310,29 +322,33 @@ impl Walk {
         let (mut live, mut entries, mut bytes): (usize, usize, usize) = (0, 0, 0);
         let mut position = request.after.clone();
         loop {
-            // Dead rows count against the frame as well as live ones.
+            // Rows of deleted keys are sent too, so they count towards the size limits.
             let is_page_full = live >= live_max || entries >= entries_max || bytes >= BYTES_MAX;
             let is_late = self.examined > 0 && self.cursors.iter().any(Cursor::is_out_of_time);
             if is_page_full || is_late || self.examined >= examine_limit {
                 return Ok(Some(position));
             }
+
             let Some((row, shard)) = self.next(request)? else {
                 return Ok(None);
             };
             let (own, version) = row.key.split();
             if version.is_some() && request.what != ListWhat::Versions {
-                // Skipping a key's versions examines only one of them, however many there are.
+                // Jump over all of the key's older versions at once, however many there are.
                 let rows = format!("{own}\0");
                 self.seek(&successor(rows.as_bytes()));
                 position = After::Prefix(rows);
                 continue;
             }
-            // Equal replicas must send the same rows, whatever the state of their checkpoints and lists.
+
+            // The index may return extra rows without uploads, depending on when it was last checkpointed. Filter them out, so
+            // that equal replicas send the same rows.
             let is_wanted = !is_sparse(request) || mentions_uploads(&row.state);
             let Some(shard) = shard.filter(|_| is_wanted) else {
                 position = After::Key(row.key.into());
                 continue;
             };
+
             let (is_live, state) = match request.what {
                 ListWhat::Objects => (!is_bare(&row.state), None),
                 what => {
@@ -345,7 +361,8 @@ impl Walk {
                 }
             };
             live += usize::from(is_live);
-            // Only the key's own row can tell whether an older version counts.
+
+            // An older version cannot stand for a common prefix: only its key's main row says whether it still exists.
             let prefix = common_prefix(own, &request.prefix, request.delimiter.as_deref())
                 .filter(|_| is_live && version.is_none())
                 .map(str::to_owned);
@@ -354,10 +371,11 @@ impl Walk {
                     self.seek(&successor(prefix.as_bytes()));
                     position = After::Prefix(prefix.clone());
                 }
-                // Saves an allocation per row.
+                // Reuse the string, to save an allocation per row.
                 (None, After::Key(key)) => row.key.as_str().clone_into(key),
                 (None, _) => position = After::Key(row.key.as_str().to_owned()),
             }
+
             entries += 1;
             bytes += see(ListingItem {
                 row,
@@ -374,7 +392,7 @@ fn is_sparse(request: &ListRequest) -> bool {
     request.what == ListWhat::Uploads && request.examine_limit & SPARSE_LISTING != 0
 }
 
-/// The answer to a List.
+/// Runs the walk, and collects one page of entries.
 fn show(walk: Walk, request: &ListRequest) -> Result<ListReply, EngineError> {
     let limit = usize::try_from(request.limit)
         .unwrap_or(ENTRIES_MAX)
@@ -400,7 +418,7 @@ fn unreadable(why: &DecodeError) -> EngineError {
 }
 
 impl ListingItem {
-    /// Converts it to a listing entry.
+    /// Converts this item to the entry that is sent in a listing.
     pub(super) fn into_entry(self, what: ListWhat) -> Result<ListEntry, EngineError> {
         let ListedRow {
             key,

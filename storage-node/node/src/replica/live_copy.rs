@@ -1,11 +1,16 @@
-//! Tells a file copy of a running disk from a disk that has crashed (docs/internals/design/restores.md). All functions block.
+//! Detects a disk whose files were copied while it was running, which otherwise looks like a disk after a crash
+//! (docs/internals/design/restores.md).
+//!
+//! A running disk writes the creation time of a witness file into a note. Copying gives the witness a new creation time, so the
+//! two no longer match. All functions block.
 
 use ringfort_control::file::{self, Secrecy};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 const NOTE: &str = "member/running";
-/// An empty file that each start and stop creates anew, so that a copy over the old folder shows too.
+/// An empty file whose creation time reveals whether the folder was copied. Each start and stop creates it anew, so that a
+/// backup that is copied over the original folder is detected too.
 const WITNESS: &str = "member/witness";
 
 /// When a file was created, if the file system knows. A snapshot keeps that time, and a copy does not.
@@ -21,12 +26,14 @@ pub(super) fn is_live_copy(disk: &Path) -> bool {
     !file::read(&disk.join(NOTE)).is_ok_and(|noted| noted.is_none_or(is_own))
 }
 
-/// A stop leaves an empty file, because a copy that deletes nothing would keep the old one.
+/// Records whether the disk is running. A stop empties the note instead of deleting it, because a backup tool that never
+/// deletes files would keep the outdated note.
 pub(super) fn note_running(disk: &Path, is_running: bool) {
     let write =
         |name: &str, bytes: &[u8]| file::write_durably(&disk.join(name), bytes, Secrecy::Plain);
     let has_birth_times = birth_time(&disk.join("anchor")).is_some();
-    // The note is empty while the witness changes, or a crash would look like a copy.
+    // Empty the note before replacing the witness file. Otherwise a crash could leave the two mismatched, which looks like a
+    // copy.
     let mut written = write(NOTE, &[]);
     if has_birth_times {
         written = written.and_then(|()| write(WITNESS, &[]));

@@ -1,9 +1,11 @@
 //! The partitions that this disk is a member of: as which replica, in which epoch, and whether it votes.
 //!
-//! An epoch is durable before anything is answered in it, and nothing is ever answered in an older one
-//! (docs/internals/design/moves.md). While a newer epoch is being written, the membership is closed. The epoch's record follows
-//! everything admitted earlier in the log, so answers in the new epoch include all of that, durably. A sync that read while an Accept
-//! of the old epoch was still queued would miss it.
+//! A partition's epoch rises when its members change. The disk stores an epoch before it answers any request in it, and never
+//! answers in an older one (docs/internals/design/moves.md). While it writes a new epoch, the membership is *closed* and
+//! requests wait.
+//!
+//! The epoch's record follows all earlier writes in the log, so those are durable before the first answer in the new epoch.
+//! Otherwise a new member that copies the partition could miss a write that was still queued.
 
 use super::PoolSlot;
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -29,15 +31,15 @@ const OPENS_WITHIN: Duration = Duration::from_secs(2);
 pub(super) struct Members {
     memberships: RwLock<PartitionMap<Membership>>,
     chunk_placement: RwLock<Option<ChunkPlacement>>,
-    /// The memberships that a restore has made, and that do not vote yet. Locked after `memberships`.
+    /// The partitions in which this disk must merge restored backups before it votes. Lock this after `memberships`.
     pub(super) unmerged: RwLock<BTreeMap<PartitionId, Replica>>,
-    /// Notified when closed memberships open.
+    /// Wakes the requests that wait while a new epoch is being written.
     opened: Notify,
-    /// Layouts are applied one at a time.
+    /// Held while a layout is applied, so that layouts are applied one at a time.
     adopting: Mutex<()>,
     /// How many layouts have been applied.
     adopted: watch::Sender<u64>,
-    /// This disk's progress as a new member, and the basis that it was computed from.
+    /// Caches this disk's progress in copying partitions. The cache is valid as long as the [`Basis`] is unchanged.
     progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
 }
 
@@ -55,15 +57,16 @@ enum Standing {
     Votes,
     /// A newer epoch is being written to disk.
     Closed,
-    /// A new member that has not yet adopted the old members' floor, promise, bound and generations.
+    /// The disk is a new member, and does not vote until it has taken over the old members' limits on writes.
     New,
 }
 
-/// Held from a decision until its record has a place in the log, so that no epoch changes in between.
+/// A lock that keeps all memberships and epochs from changing. A write holds it from its check until its record is queued in
+/// the log.
 pub(super) struct LockedMemberships<'a>(RwLockReadGuard<'a, PartitionMap<Membership>>);
 
 impl LockedMemberships<'_> {
-    /// The epoch that the named replica answers in.
+    /// Returns the partition's current epoch. Fails unless this disk votes there now as the replica `to`.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         let not_member = |why: &str| {
             Err(NodeError::new(
@@ -92,10 +95,11 @@ impl LockedMemberships<'_> {
 }
 
 impl Members {
-    /// Applies a layout: closes the memberships whose epoch rises, makes the epochs durable, and reopens the memberships. A
-    /// partition that has already answered in a newer layout is not affected.
+    /// Applies a layout: suspends the memberships whose epoch rises, stores the new epochs, and then resumes serving. A
+    /// partition never goes back to an epoch below the stored one.
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
+
         let disk = engine.disk_id();
         let mut next = PartitionMap::default();
         let mut rising = Vec::new();
@@ -117,6 +121,7 @@ impl Members {
             if facts.epoch > row.epoch || (replica.is_none() && facts.joined == Epoch(0)) {
                 continue;
             }
+
             if facts.epoch < row.epoch {
                 rising.push((partition, row.epoch));
             }
@@ -132,23 +137,28 @@ impl Members {
                 next.insert(partition, membership);
             }
         }
+
         self.close(&next);
-        // Before any membership opens in the partitions of a new storage class.
+        // Update the placement first, because the partitions of a new storage class need it as soon as they serve requests.
         *self.chunk_placement.write() = Some(layout.chunk_placement());
+
         for commit in records(engine, layout, &rising, &next) {
             commit.await?;
         }
         for commit in end(engine, &ended) {
             match commit.await {
-                // A disk that accepts no writes cannot vote anyway: it has no membership in this layout or a later one.
+                // A disk that accepts no writes cannot record the end of its memberships. That is safe, because neither this
+                // layout nor a later one lets it vote there.
                 Ok(_) | Err(EngineError::WritesClosed { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
+
         {
             let mut memberships = self.memberships.write();
             for (partition, membership) in &mut next {
-                // The new member may have adopted while the epochs were being written, and nothing would open its membership again.
+                // A new member may have finished joining while the epochs were being written. Let it vote now, because `open`
+                // will not be called for it again.
                 let has_joined =
                     || engine.partition(*partition).joined == membership.replica.joined;
                 if membership.standing == Standing::New && has_joined() {
@@ -160,6 +170,7 @@ impl Members {
             *self.unmerged.write() = new.filter(|(_, it)| merges(it.joined)).collect();
             *memberships = next;
         }
+
         self.adopted.send_modify(|count| *count += 1);
         self.opened.notify_waiters();
         Ok(())
@@ -170,7 +181,7 @@ impl Members {
         self.memberships.write().clear();
     }
 
-    /// Closes every membership that is about to change.
+    /// Suspends every membership that differs in `next`. Its requests wait until the new layout is applied.
     fn close(&self, next: &PartitionMap<Membership>) {
         for (partition, membership) in self.memberships.write().iter_mut() {
             let stays = next.get(partition).is_some_and(|next| {
@@ -182,8 +193,8 @@ impl Members {
         }
     }
 
-    /// The partitions that a recovery gave this disk with no member to adopt from, each with its epoch and this disk's identity.
-    /// The disk starts on its own there.
+    /// Returns the partitions in which this disk must start voting on its own, because `unsafe-recover` left no majority to
+    /// copy from. Each comes with its epoch and this disk's identity in it.
     pub(super) fn to_begin(&self, layout: &Layout) -> Vec<(PartitionId, Epoch, Replica)> {
         let memberships = self.memberships.read();
         let new = memberships
@@ -199,11 +210,11 @@ impl Members {
         .collect()
     }
 
-    /// Lets a new member vote, once it has durably adopted what it must.
+    /// Lets a new member vote, and returns whether it does now. The caller must have durably recorded the join.
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut memberships = self.memberships.write();
         let membership = memberships.get_mut(&partition);
-        // A merge holds in any epoch.
+        // A join is valid only in the epoch in which it was made, but a merge of restored backups is valid in any.
         let membership = membership.filter(|it| it.epoch == epoch || merges(replica.joined));
         match membership.filter(|it| it.replica == replica) {
             Some(membership) if membership.standing == Standing::New => {
@@ -216,7 +227,7 @@ impl Members {
         }
     }
 
-    /// Waits until the partition's membership is not closed.
+    /// Waits while a new epoch of the partition is being written to disk.
     ///
     /// # Errors
     /// `Unavailable` if its epoch does not become durable in time.
@@ -235,7 +246,7 @@ impl Members {
                 opened.await;
             }
         };
-        // Boxed: it is rare, and would make the future of every request larger.
+        // Waiting is rare. Box this future, so that it does not make the future of every request larger.
         Box::pin(tokio::time::timeout(OPENS_WITHIN, opens))
             .await
             .map_err(|_| {
@@ -278,13 +289,13 @@ impl Members {
             .collect()
     }
 
-    /// The epoch that the named replica answers in.
+    /// Returns the partition's current epoch. Fails unless this disk votes there now as the replica `to`.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         self.memberships().epoch_of(to, partition)
     }
 
-    /// This disk's epoch and identity in a partition, whether it is voting or new; `None` if it has no membership there, or while the
-    /// membership is closed.
+    /// Returns the partition's epoch and this disk's identity in it, even if the disk does not vote yet. Returns `None` if the
+    /// disk is not a member, or while a new epoch is being written.
     pub(super) fn membership_in(&self, partition: PartitionId) -> Option<(Epoch, Replica)> {
         let memberships = self.memberships.read();
         let membership = memberships.get(&partition)?;
@@ -299,15 +310,16 @@ impl Members {
             .map(|membership| membership.replica)
     }
 
-    /// Whether the partition's chunks belong on this disk. False for a member that has not adopted yet: it will copy all chunks
-    /// anyway, and if its move is cancelled first, nothing would ever clean up its chunks.
+    /// Whether the partition's chunks belong on this disk. False for a new member that does not vote yet: it will copy all
+    /// chunks anyway, and if its move were cancelled first, nothing would ever delete the chunks that it had fetched.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
         let memberships = self.memberships.read();
         let membership = memberships.get(&partition);
         membership.is_some_and(|membership| membership.standing != Standing::New)
     }
 
-    /// This disk's slot, if the partition belongs to a pool and the disk keeps its chunks.
+    /// Returns this disk's slot in an erasure-coded partition, which determines the fragments that it stores. Returns `None` if
+    /// the partition is replicated, or the disk has not joined it.
     pub(super) fn slot_in(&self, partition: PartitionId) -> Option<PoolSlot> {
         let memberships = self.memberships.read();
         memberships
@@ -328,7 +340,8 @@ impl Members {
         }
     }
 
-    /// Adds this disk's progress as a new member. Called every second, so it inspects no partition unless something has changed.
+    /// Adds to `reply` which partitions this disk has copied, is copying or has lost. This is called every second, so the
+    /// result is cached until something changes.
     pub(super) fn sync_status(
         &self,
         engine: &Engine,
@@ -342,7 +355,8 @@ impl Members {
         });
     }
 
-    /// The partitions in which the layout names an identity of this disk that has ended, with the epoch at which that joined.
+    /// Returns the partitions in which the layout still lists a replica that this disk has lost or given up, each with the
+    /// epoch at which that replica joined.
     pub(super) fn ended(&self, engine: &Engine, layout: &Layout) -> Vec<(PartitionId, Epoch)> {
         self.with_progress(engine, layout, |progress| {
             let lost = progress.lost.iter();
@@ -367,12 +381,14 @@ impl Members {
     }
 }
 
-/// What determines a disk's role in its partitions: the role changes only if this does.
+/// The versions of everything that determines a disk's role in its partitions. While this value stays equal, no role has
+/// changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Basis {
     layout: (Era, u64),
     fact_changes: u64,
-    /// Memberships change a moment after the facts of their layout.
+    /// The number of layouts that the disk has applied. Memberships in memory change a moment after their records are stored,
+    /// so `fact_changes` alone could miss the change.
     adopted: u64,
 }
 
@@ -381,7 +397,7 @@ pub(crate) struct Basis {
 struct Progress {
     synced: Vec<(DiskId, PartitionId, Epoch)>,
     learning: Vec<(DiskId, PartitionId, Epoch)>,
-    /// Partitions in which its identity has ended.
+    /// The partitions in which the layout lists a replica that the disk has lost or given up.
     lost: Vec<(DiskId, PartitionId, Epoch)>,
 }
 
@@ -393,24 +409,28 @@ impl Progress {
         let Some(at) = at.and_then(|at| u16::try_from(at).ok()) else {
             return progress;
         };
+
         for (number, row) in (0_u32..).zip(&layout.rows) {
             let partition = PartitionId(number);
             let Some(joined) = joined_at(&row.members, at) else {
                 continue;
             };
+
             let is_over = engine
                 .lost_up_to(partition)
                 .is_some_and(|lost| lost >= joined);
             if is_over {
                 progress.lost.push((disk, partition, joined));
             }
-            // While a disk refills a partition that it lost, its previous identity is still in the row, but has ended.
+            // While a disk refills a partition that it lost, the layout still lists it as an old member too. Report that old
+            // replica as lost.
             if let RowMembers::Joint { old, .. } = &row.members {
                 let before = old.iter().find(|member| member.disk == at);
                 let before = before.filter(|member| member.joined < joined);
                 let before = before.map(|member| (disk, partition, member.joined));
                 progress.lost.extend(before);
             }
+
             let replica = Replica { disk, joined };
             if matches!(row.members, RowMembers::Stable(_))
                 || !layout.syncing_members(partition).contains(&replica)
@@ -426,11 +446,12 @@ impl Progress {
             };
             list.push((disk, partition, row.epoch));
         }
+
         progress
     }
 }
 
-/// The join epoch of a disk's newest identity in a row; `disk` is its index.
+/// Returns the latest epoch at which a disk joined these members, if it is among them. `disk` is its index in the layout.
 fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     let sets: [&[ringfort_ring::layout::Member]; 2] = match members {
         RowMembers::Stable(members) => [members, &[]],
@@ -443,16 +464,17 @@ fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     own.map(|member| member.joined).max()
 }
 
-/// A disk's newest identity in a row. While it rejoins a partition in which it lost state, the row also lists its old identity,
-/// which has ended.
+/// Returns the replica that a disk is in a partition. While a disk rejoins after losing data, the layout lists it twice, and
+/// the entry that joined later counts.
 fn identity_in(layout: &Layout, partition: PartitionId, disk: DiskId) -> Option<Replica> {
     let members = layout.rule(partition)?.members();
     let own = members.into_iter().filter(|one| one.disk == disk);
     own.max_by_key(|one| one.joined)
 }
 
-/// The standing of a disk with these facts as that replica; `None` if it has already had a later identity. Only members that
-/// joined when the partition was `created` may start empty.
+/// Decides from a disk's stored `facts` whether it can vote as `replica`, or has to join first. Members that have been there
+/// since the partition was `created` vote at once, because there is nothing to copy. Returns `None` if the disk has since
+/// joined as a later replica.
 fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<Standing> {
     match facts.joined.cmp(&replica.joined) {
         std::cmp::Ordering::Equal => Some(Standing::Votes),
@@ -462,14 +484,15 @@ fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<
     }
 }
 
-/// The epoch up to which a recovery has given up a disk's identities; 0 if none has.
+/// Returns the epoch up to which `unsafe-recover` has revoked a disk's memberships, or 0 if it has not.
 fn given_up(layout: &Layout, disk: DiskId) -> Epoch {
     let entry = layout.disk(disk).map(|(_, entry)| entry);
     let entry = entry.filter(|entry| entry.standing == DiskStanding::Out);
     entry.map_or(Epoch(0), |entry| entry.given_up)
 }
 
-/// The records that end this disk's identities: it was given up, and must not vote again in a row that still names it.
+/// Submits the records that end these memberships. The disk was given up, so it must not vote again even where the layout still
+/// lists it.
 fn end(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
     let lost = ended.iter().map(|(partition, joined)| {
         engine.submit(Mutation::Lost {
@@ -480,7 +503,8 @@ fn end(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
     lost.collect()
 }
 
-/// The records that make rising epochs, and the identities of a partition's first members, durable.
+/// Submits the records that a layout requires: each epoch in `rising`, and a join for each new partition of which this disk is
+/// a founding member.
 fn records(
     engine: &Engine,
     layout: &Layout,

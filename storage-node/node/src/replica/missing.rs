@@ -18,7 +18,8 @@ use ringfort_wire::transport::{Lane, Transport, call};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long to wait for a chunk that arrives after its manifest. That is normal: the writer waited only for a majority.
+/// How long to wait before fetching a chunk that an object refers to. The chunk may still be on its way, because its writer
+/// waited only for a majority of the replicas.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The minimum size of a chunk reference in a state: its id, its length and its digest.
 const CHUNK_BYTES_MIN: usize = 16 + 1 + 32;
@@ -31,13 +32,13 @@ enum NotFetched {
 
 enum FetchOutcome {
     Here,
-    /// With the chunk's owner, if this disk should hold the chunk and any record of it is readable.
+    /// No other member has the chunk. Carries the chunk's owner, if that is known and the chunk belongs on this disk.
     NobodyHas(Option<ChunkOwner>),
     NotYet,
 }
 
 impl DiskReplica {
-    /// Notes the chunks of an accepted state that should be here and are not.
+    /// Queues a fetch for each chunk that a row's `state` refers to, if it belongs on this disk and is missing.
     pub(super) fn note_chunks(&self, partition: PartitionId, key: &RowKey, state: &[u8]) {
         if state.len() < CHUNK_BYTES_MIN {
             return;
@@ -55,7 +56,8 @@ impl DiskReplica {
         }
     }
 
-    /// Reads a list that is stored as chunks, and notes the chunks that it names. The list itself may be on other disks.
+    /// Reads a large object's chunk list, and queues the chunks that this disk lacks. The list is itself stored as chunks,
+    /// which may be on other disks.
     async fn expand(&self, transport: &dyn Transport, layout: &Layout, list: WantedList) {
         let mut encoded = Vec::new();
         for chunk in &list.chunks {
@@ -73,10 +75,12 @@ impl DiskReplica {
                 }
             }
         }
+
         let Ok(named) = BodyList::decode(&encoded) else {
             tracing::error!(key = %list.owner.key, "a list of chunks is malformed; the chunks that it names cannot be fetched");
             return;
         };
+
         for (index, chunk) in named.chunks.into_iter().enumerate() {
             self.note_chunk(chunk, list.owner.clone());
             // A list may name a million chunks, so let other tasks run in between.
@@ -86,8 +90,8 @@ impl DiskReplica {
         }
     }
 
-    /// Notes a chunk if it should be here but is missing, and returns whether that gives repair something to do. In a pool, a surplus
-    /// piece counts too.
+    /// Queues a chunk for repair if it belongs on this disk and is missing. An erasure-coded chunk is also queued if the disk
+    /// has a surplus piece to delete. Returns whether there is something that repair can do.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
         if let Some(id) = PieceId::parse(chunk.id.0)
             && let Some(slot) = self.slot_for(id)
@@ -126,8 +130,8 @@ impl DiskReplica {
         count
     }
 
-    /// Fetches some of the chunks that are due, and returns whether there were any. None are due while there is no space: a full
-    /// disk would make the others read all its missing chunks again and again.
+    /// Fetches some of the missing chunks that are due, and returns whether there were any. Does nothing while the disk is
+    /// full, because the other replicas would then send the same chunks again and again.
     pub(crate) async fn fetch_missing(
         &self,
         transport: &dyn Transport,
@@ -138,12 +142,14 @@ impl DiskReplica {
         if !self.has_room_for_copies() {
             return false;
         }
+
         let due = self.inner.missing.due(16);
         for (chunk, wanted) in &due {
             if layout.pool_of_chunk(chunk.0).is_some() {
                 self.pass_to_rebuilds(*chunk, wanted);
                 continue;
             }
+
             let is_here =
                 wanted.named.is_some() && self.inner.engine.has_chunk(*chunk).unwrap_or(false);
             let fetched = if is_here {
@@ -164,6 +170,7 @@ impl DiskReplica {
                 }
             }
         }
+
         let list = self.inner.missing.take_due_list();
         let was_any = !due.is_empty() || list.is_some();
         if let Some(list) = list {
@@ -172,12 +179,12 @@ impl DiskReplica {
         was_any
     }
 
-    /// The chunks that no member could deliver since the last call. They stay wanted until [`Self::write_off`].
+    /// Returns the chunks that no member could deliver since the last call. They stay queued until [`Self::write_off`].
     pub(crate) fn take_unfetchable(&self) -> Vec<(ChunkId, ChunkOwner)> {
         self.inner.missing.take_unfetchable()
     }
 
-    /// Notes that an object needs a chunk that no member can deliver, and returns whether that is news.
+    /// Records that an object needs a chunk that no member can deliver. Returns `true` the first time.
     pub(crate) fn mark_lost(&self, chunk: ChunkId) -> bool {
         self.inner.missing.mark_lost(chunk)
     }
@@ -191,7 +198,8 @@ impl DiskReplica {
         }
     }
 
-    /// Moves a chunk that was noted before this disk had its slot in the chunk's pool.
+    /// Moves an erasure-coded chunk from the fetch queue to the rebuild queue. It was queued before this disk had joined its
+    /// partition.
     fn pass_to_rebuilds(&self, id: ChunkId, wanted: &WantedChunk) {
         self.inner.missing.found(id);
         if let Some((chunk, owner)) = wanted.named.clone() {
@@ -215,11 +223,12 @@ impl DiskReplica {
             Err(NotFetched::NotYet) => return FetchOutcome::NotYet,
             Err(NotFetched::NobodyHas) => return FetchOutcome::NobodyHas(None),
         };
+
         let partition = layout.chunk_placement().partition_of(id.0);
         let Some(row) = layout.row(partition) else {
             return FetchOutcome::NotYet;
         };
-        // It may have been noted before this node had heard of its storage class.
+        // This node's layout does not have the chunk's storage class yet, so it cannot tell where the chunk belongs.
         if layout.lacks_class_of(id.0) {
             return FetchOutcome::NotYet;
         }
@@ -227,10 +236,11 @@ impl DiskReplica {
         if layout.class_of(partition).is_some() && wanted.named.is_some() && !is_holder() {
             return FetchOutcome::NobodyHas(None);
         }
+
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
                 let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data).await;
-                // Afterwards, so that chunks that nobody can deliver use up none of the floor.
+                // Charge the rate limiter only after the fetch, so that chunks that nobody can deliver use up no bandwidth.
                 limiter.give_way(chunk.len.into()).await;
                 if is_kept {
                     FetchOutcome::Here
@@ -254,6 +264,7 @@ impl DiskReplica {
         let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
             return Err(NotFetched::NotYet);
         };
+
         let mut are_all_without = true;
         for to in rule.members() {
             if to.disk == self.id() {
@@ -262,6 +273,7 @@ impl DiskReplica {
             let Some(node) = layout.node_of(to.disk) else {
                 continue;
             };
+
             let request = FetchChunkRequest {
                 to,
                 partition,
@@ -291,6 +303,7 @@ impl DiskReplica {
                 }
             }
         }
+
         Err(if are_all_without {
             NotFetched::NobodyHas
         } else {
@@ -332,6 +345,7 @@ impl DiskReplica {
         let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
             return Err(NotFetched::NotYet);
         };
+
         // Chunks are scanned in id order, so a scan that starts after the preceding id returns this one first.
         let before = u128::from_be_bytes(id.0).checked_sub(1);
         let mut are_all_without = true;
@@ -342,6 +356,7 @@ impl DiskReplica {
             let Some(node) = layout.node_of(to.disk) else {
                 continue;
             };
+
             let request = ScanChunksRequest {
                 wanted: vec![LeafSet {
                     to,
@@ -364,6 +379,7 @@ impl DiskReplica {
                 _ => are_all_without = false,
             }
         }
+
         Err(if are_all_without {
             NotFetched::NobodyHas
         } else {
@@ -429,11 +445,11 @@ impl DiskReplica {
     }
 }
 
-/// The chunks that a state names.
+/// The chunks that a row refers to.
 struct NamedChunks {
     chunks: Vec<ChunkRef>,
     owner: ChunkOwner,
-    /// Whether they hold a list that names the body's own chunks.
+    /// Whether `chunks` contain the list of the object's chunks, instead of the object's data.
     are_a_list: bool,
 }
 

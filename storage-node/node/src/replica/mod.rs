@@ -1,8 +1,8 @@
-//! One disk as a replica: the acceptor of the registers it holds, and the keeper of chunks.
+//! One disk as a replica: it votes on the values of its keys (registers, in Paxos terms) and stores chunks.
 //!
-//! `ring`'s acceptor decides, and the engine stores. This layer joins them in the order that the protocol needs: a promise is
-//! covered by the horizon on disk before it is given, an Accept is fsynced before it is acknowledged, and only durable state is
-//! shown.
+//! The acceptor in `ring` decides how to vote, and the engine stores the result. This layer calls them in the order that the
+//! protocol needs. Before it promises a ballot, it records a time at or above that ballot on disk (the horizon). It
+//! acknowledges an Accept only after the fsync, and it reports only durable state.
 
 mod backlog;
 mod cache_budget;
@@ -82,7 +82,7 @@ struct Inner {
     deletions: Deletions,
     log_changes: feeds::LogChanges,
     recovery: RecoveryReport,
-    /// This start of the disk. The disk answers nothing until the start is confirmed.
+    /// The state of this start-up of the disk. The disk answers nothing until the cluster confirms that it is not an old copy.
     start: Start,
 }
 
@@ -102,15 +102,19 @@ impl DiskReplica {
             tracing::error!(disk = %engine.disk_id(), "half of the disk's anchor was damaged; the other half replaces it");
             cover_bad_slot(&engine, environment.now_ms(), max_skew_ms)?;
         }
-        // The copy of the layout may be older or newer than the log.
+
+        // In a restored backup, the layout file may be older or newer than the log. Trust the memberships that the restore mark
+        // took from that file only where the log agrees with them.
         start.mark.lock().rows.retain(|partition, past| {
             let facts = engine.partition(*partition);
             !start.was_restored || (facts.epoch, facts.joined) == (past.epoch, past.joined)
         });
+
         let missing = MissingChunks::default();
         for id in &recovery.lost_chunks {
             missing.note_lost(*id);
         }
+
         Ok(Self {
             inner: Arc::new(Inner {
                 horizon: HorizonKeeper::new(engine.clone()),
@@ -151,8 +155,11 @@ impl DiskReplica {
         &self.inner.deletions
     }
 
-    /// Applies a layout: durably adopts the epochs of this disk's rows, then answers in them. Does nothing until this start is
-    /// confirmed. If another copy of the disk has started since, this one stops answering.
+    /// Applies a cluster layout: stores the epoch (membership version) of each of this disk's partitions, and then serves
+    /// requests in those epochs.
+    ///
+    /// Does nothing until the cluster has confirmed this start. If the layout shows that another copy of the disk has started
+    /// since, this copy stops answering.
     pub(crate) async fn adopt_layout(&self, layout: &Layout) -> Result<(), EngineError> {
         if !self.is_taken() {
             return Ok(());
@@ -170,24 +177,25 @@ impl DiskReplica {
         self.adopt_and_store(layout).await
     }
 
-    /// This start of the disk.
+    /// Returns the id and the confirmation status of this start-up of the disk.
     pub(crate) fn start(&self) -> &Start {
         &self.inner.start
     }
 
-    /// Whether the control set has confirmed this start. Until then the disk may be an old copy, and its data does not count.
+    /// Whether the nodes that decide the layout have confirmed that this is the newest copy of the disk. Until then it may be
+    /// an old copy, such as a rolled-back snapshot, so its data must not be trusted.
     pub(crate) fn is_taken(&self) -> bool {
         self.inner.start.standing() == StartStanding::Taken
     }
 
-    /// Why this disk is out of service; `None` if it is serving, or will be.
+    /// Returns why this disk is out of service, or `None` if it is serving or only waiting to begin.
     pub(crate) fn is_over(&self) -> Option<String> {
         let (fault, why) = self.fault()?;
         use DiskFault::{Merging, Restored, Unconfirmed};
         (![Unconfirmed, Restored, Merging].contains(&fault)).then_some(why)
     }
 
-    /// Why this disk takes no writes now.
+    /// Returns why this disk accepts no writes now, with a message for the operator. Returns `None` if it accepts them.
     pub(crate) fn fault(&self) -> Option<(DiskFault, String)> {
         const RESTORED: &str = "this restored copy waits for `ringfort unsafe-recover --restored`";
         const MERGING: &str = "merging the restored copies";
@@ -218,12 +226,13 @@ impl DiskReplica {
         self.inner.engine.stats().is_lost
     }
 
-    /// How far this disk has durably promised.
+    /// Returns the horizon: a time recorded on this disk, beyond which the disk has promised no ballot.
     pub(crate) fn promised_up_to(&self) -> Timestamp {
         self.inner.horizon.granted_up_to()
     }
 
-    /// Its claim to be the newest copy of itself. `given_up`: see [`DiskReplica::give_up`].
+    /// Builds the claim with which this disk asks to be confirmed as the newest copy of itself. `given_up` is the layout
+    /// version that was passed to [`DiskReplica::give_up`], if the disk has already turned out to be an old copy.
     pub(crate) fn claim(&self, given_up: Option<Epoch>) -> DiskClaim {
         DiskClaim {
             disk: self.id(),
@@ -234,8 +243,10 @@ impl DiskReplica {
         }
     }
 
-    /// Durably ends every identity that the disk has or may have had in a layout up to that version. Also moves past the horizon
-    /// that others have seen from it; otherwise its next start would look like an old copy too.
+    /// Durably gives up every vote that this disk may have had in a layout up to `version`, because it is an old copy.
+    ///
+    /// Also raises the disk's promise horizon past `horizon`, the value that other nodes have seen from the newer copy.
+    /// Otherwise the next start would look like an old copy too.
     pub(crate) async fn give_up(
         &self,
         partitions: u32,
@@ -256,7 +267,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// The generation of a bucket that this disk holds; 0 if it has none.
+    /// Returns the highest generation (version of a bucket's settings) that this disk has seen for `bucket`, or 0.
     pub(crate) fn generation_of(&self, bucket: BucketId) -> Generation {
         self.inner.generations.held(&self.inner.engine, bucket)
     }
@@ -272,12 +283,13 @@ impl DiskReplica {
         members.sync_status(engine, layout, reply);
     }
 
-    /// What determines this disk's role in its partitions.
+    /// Returns a value that changes whenever this disk's role in any partition may have changed.
     pub(crate) fn basis(&self, layout: &Layout) -> Basis {
         self.inner.members.basis(&self.inner.engine, layout)
     }
 
-    /// Changes whenever this disk has applied a layout, which is shortly after the process receives it.
+    /// Subscribes to the number of layouts that this disk has applied. The disk applies each shortly after the process receives
+    /// it.
     pub(crate) fn adoptions(&self) -> tokio::sync::watch::Receiver<u64> {
         self.inner.members.adoptions()
     }
@@ -299,14 +311,15 @@ impl DiskReplica {
         self.inner.engine.checkpoint().await
     }
 
-    /// Whether clients' bodies are refused for lack of space.
+    /// Whether the disk has so little free space that it refuses object data from clients.
     pub(crate) fn is_full(&self) -> bool {
         self.inner.engine.is_full()
     }
 
     /// Runs one bounded piece of compaction.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        /// Backups recur, so a disk keeps room for the next pin for this long.
+        /// A backup pins the disk's files, which takes spare space. Backups recur, so for this long after a pin, the disk keeps
+        /// freeing space for the next one.
         const NEXT_PIN_WITHIN_MS: u64 = 35 * 86_400_000;
         let now_ms = self.inner.environment.now_ms();
         let pin = self.engine().check_pin(now_ms).await?;
@@ -324,7 +337,7 @@ impl DiskReplica {
         Ok(report)
     }
 
-    /// How the list of jobs names this disk.
+    /// Returns this disk's name in the list of background jobs.
     pub(crate) fn label(&self) -> String {
         format!("disk {:.8}", self.id().to_string())
     }
@@ -367,6 +380,7 @@ impl DiskReplica {
         if self.start().is_live_copy() {
             words.push(DiskNote::CopyNotRestored.line().to_owned());
         }
+
         if let Some(why) = &report.index_rebuilt {
             words.push(format!("the index was rebuilt: {why}"));
         }
@@ -388,11 +402,12 @@ impl DiskReplica {
                 report.lost_chunks.len()
             ));
         }
+
         words
     }
 
-    /// The state of the partition and bucket that every decision depends on. Fails if `to` is not this disk's current identity in
-    /// the partition.
+    /// Collects the state of the partition and bucket that a request is checked against. Fails unless this disk currently votes
+    /// in the partition as the replica `to`.
     fn guard(
         &self,
         to: Replica,
@@ -429,7 +444,8 @@ impl DiskReplica {
         })
     }
 
-    /// Durably adopts a request's generation before anything is answered in it.
+    /// Stores the bucket generation that a request carries, if it is newer than this disk's. Call this before answering the
+    /// request.
     async fn adopt_generation(&self, bucket: BucketId, shown: Generation) -> Result<(), NodeError> {
         self.inner
             .generations
@@ -450,7 +466,8 @@ pub(crate) fn node_error(error: EngineError) -> NodeError {
     NodeError::new(code, error.to_string())
 }
 
-/// A refusal for a stale epoch of a chunk's partition, which has no register.
+/// Builds the refusal for a request that names the wrong epoch of its partition. The refusal concerns no single key, so it
+/// carries no ballot to exceed.
 fn stale_epoch(guard: &Guard) -> Refusal {
     Refusal {
         reason: Reason::Epoch,

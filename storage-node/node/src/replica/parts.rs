@@ -24,6 +24,7 @@ impl DiskReplica {
         {
             return Ok(ReadPartsReply::Refused(refusal));
         }
+
         let part = request.after.part.ok_or_else(|| {
             NodeError::new(NodeErrorCode::Malformed, "the request names no upload")
         })?;
@@ -35,6 +36,7 @@ impl DiskReplica {
             .engine()
             .scanning(move || engine.scan_parts(bucket, &key, part.upload, part.number, limit));
         let found = scan.await.map_err(node_error)?;
+
         let mut is_complete = found.len() < limit;
         let mut rows = Vec::new();
         let mut bytes = 0;

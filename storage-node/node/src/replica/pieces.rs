@@ -1,4 +1,5 @@
-//! The pieces that one disk holds of a pool's chunk. Each is stored as a chunk under an id of its own.
+//! The pieces that one disk holds of an erasure-coded chunk. A piece is a fragment or a whole copy, and the engine stores each
+//! as a chunk with its own id.
 
 use super::{DiskReplica, PoolSlot, RebuildQueue, check_epoch, node_error};
 use parking_lot::MutexGuard;
@@ -23,11 +24,13 @@ impl DiskReplica {
         if is_replaced || engine.lost_up_to(request.partition) >= Some(joined) {
             return Ok(FindPiecesReply::Ended);
         }
+
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(FindPiecesReply::Refused(refusal));
         }
+
         let ids = engine.look_up(|it| it.pieces_of(request.chunk)).await;
         let mut held = Vec::new();
         for id in ids.map_err(node_error)? {
@@ -47,7 +50,8 @@ impl DiskReplica {
         self.inner.rebuilds.lock()
     }
 
-    /// This disk's slot in a chunk's partition. `None` unless that belongs to a pool, and the disk keeps its chunks.
+    /// Returns this disk's slot in a chunk's partition, which determines the piece that it stores. Returns `None` if the
+    /// partition is not erasure-coded, or the disk has not joined it.
     pub(crate) fn slot_for(&self, chunk: PieceId) -> Option<PoolSlot> {
         let partition = self.partition_of_chunk(ChunkId(chunk.to_bytes()))?;
         self.inner.members.slot_in(partition)
@@ -58,15 +62,16 @@ impl DiskReplica {
         own_piece(slot, chunk).is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
     }
 
-    /// Whether this disk holds exactly what it should of a chunk. A failed lookup counts as no.
+    /// Whether this disk holds its own piece of a chunk undamaged (if it should have one), and no other piece. Returns `false`
+    /// if the lookup fails.
     pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
         let own = own_piece(slot, chunk);
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
     }
 
-    /// Deletes the pieces of a chunk that do not belong on this disk, and returns how many. The caller has seen every piece in its
-    /// slot, in that epoch.
+    /// Deletes the pieces of a chunk that do not belong on this disk, and returns how many. The caller must have checked in
+    /// `epoch` that every member holds its own piece.
     pub(crate) async fn trim(
         &self,
         own: Replica,
@@ -77,7 +82,7 @@ impl DiskReplica {
         let mut surplus = self.engine().pieces_of(ChunkId(chunk.to_bytes()))?;
         surplus.retain(|id| PieceId::parse(id.0).is_some_and(|id| !slot.is_home_of(id)));
         let commits: Vec<_> = {
-            // In a later epoch, the disk may have the slot in which such a piece belongs.
+            // Delete only if the epoch is unchanged. In a later epoch, one of these pieces may belong on this disk.
             let memberships = self.inner.members.memberships();
             if memberships.epoch_of(own, slot.partition) != Ok(epoch) {
                 return Ok(0);
@@ -109,7 +114,8 @@ impl DiskReplica {
         None
     }
 
-    /// Queues a damaged piece for its rebuild. False if the id is not of a pool in which this disk has a slot.
+    /// Queues a damaged piece to be rebuilt. Returns `false` if `id` does not belong to an erasure-coded partition of this
+    /// disk.
     pub(super) fn queue_damaged_piece(&self, id: ChunkId) -> bool {
         let Some(piece) = PieceId::parse(id.0).filter(|it| self.slot_for(*it).is_some()) else {
             return false;
@@ -131,7 +137,7 @@ impl DiskReplica {
         }
     }
 
-    /// Refuses a fragment that belongs in another slot: its writer must not count it.
+    /// Refuses a fragment that belongs on another member of the partition, so that its writer does not count it as stored.
     pub(super) fn check_slot(&self, partition: PartitionId, id: ChunkId) -> Result<(), NodeError> {
         if let Some(Piece::Fragment(index)) = PieceId::parse(id.0).map(PieceId::piece)
             && let Some(slot) = self.inner.members.slot_in(partition)

@@ -1,4 +1,4 @@
-//! What belongs on one member of a pool's partition. Pure.
+//! Decides which piece of each chunk belongs on one member of an erasure-coded partition. No I/O.
 
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
@@ -8,7 +8,7 @@ use ringfort_ring::merkle::{
 };
 use ringfort_ring::piece::{Piece, PieceId, slots_of_leaf};
 
-/// A slot of a pool's partition.
+/// A member's position in an erasure-coded partition. The member in slot `index` stores the fragments with that index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PoolSlot {
     pub(crate) partition: PartitionId,
@@ -17,7 +17,7 @@ pub(crate) struct PoolSlot {
 }
 
 impl PoolSlot {
-    /// `None` if the partition is replicated, or the disk is no member of it.
+    /// Returns the disk's slot, or `None` if the partition is replicated or the disk is not a member of it.
     pub(crate) fn of(layout: &Layout, partition: PartitionId, disk: DiskId) -> Option<Self> {
         let slots = layout.slots(partition)?;
         Some(Self {
@@ -27,7 +27,8 @@ impl PoolSlot {
         })
     }
 
-    /// The piece of a chunk that belongs in this slot. A small chunk needs only some of the slots.
+    /// Returns the piece of a chunk that belongs in this slot. A small chunk is stored whole in only some slots, and gives
+    /// `None` in the others.
     pub(crate) fn piece_of(self, chunk: PieceId) -> Option<Piece> {
         match chunk.piece() {
             Piece::Fragment(_) | Piece::Whole => Some(Piece::Fragment(self.index)),
@@ -37,12 +38,12 @@ impl PoolSlot {
         }
     }
 
-    /// Whether a piece belongs in this slot for good.
+    /// Whether a piece belongs in this slot permanently, unlike a misplaced fragment or a temporary whole copy.
     pub(crate) fn is_home_of(self, id: PieceId) -> bool {
         self.piece_of(id) == Some(id.piece())
     }
 
-    /// The leaves in which nothing belongs in this slot: bit n for leaf n.
+    /// Returns a bit mask of the leaves (subdivisions of the partition) in which this slot should hold nothing.
     pub(crate) fn surplus_leaves(self) -> u32 {
         (0..LEAVES)
             .filter(|leaf| !self.keeps(*leaf))
@@ -50,8 +51,8 @@ impl PoolSlot {
             .sum()
     }
 
-    /// Compares this slot's sums with another's. A leaf is zero if both hold their own pieces of the same chunks, and this one holds
-    /// nothing else.
+    /// Compares the checksums of two members, allowing for the fact that they store different pieces. A leaf of the result is
+    /// zero if both hold their own pieces of the same chunks, and this member holds nothing else.
     pub(crate) fn difference(self, mine: &Leaves, other: Self, theirs: &Leaves) -> Leaves {
         let mut difference = Leaves::default();
         for (leaf, (mine, theirs)) in mine.sums().iter().zip(theirs.sums()).enumerate() {
@@ -91,7 +92,8 @@ mod tests {
         }
     }
 
-    /// Whether any member of a healthy partition sees a difference from the next one, after `change` to the member in `changed`.
+    /// Applies `change` to the pieces in slot `changed` of a healthy partition. Returns whether any member then sees a
+    /// difference from the next one.
     fn is_noticed(changed: u8, change: impl Fn(&mut Vec<PieceId>)) -> bool {
         let sums = |slot: PoolSlot| {
             let chunks = (0..80).map(|n| {

@@ -1,6 +1,8 @@
-//! The chunks of pools that a disk has to rebuild or trim. Safe to lose: sweeps and scrubs find them again.
+//! The queue of erasure-coded chunks for which a disk has to rebuild its piece or delete (trim) surplus pieces. It is only in
+//! memory, because sweeps and scrubs find these chunks again.
 //!
-//! A chunk first waits for a survey of the members. That ranks it, and those with the least redundancy are rebuilt first.
+//! Each chunk is first ranked, by asking the members which pieces they hold. Chunks with the least redundancy are then rebuilt
+//! first.
 
 use super::backlog::{QueueBacklog, owed_from};
 use ringfort_ring::piece::{Piece, PieceId};
@@ -8,18 +10,18 @@ use ringfort_types::id::ChunkId;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
-/// About 20 MB of entries.
+/// The maximum number of queued chunks, which take about 20 MB.
 const QUEUED_MAX: usize = 100_000;
-/// A crash leaves a few for each write in progress.
+/// The maximum number of incomplete chunks of failed writes to remember. A crash leaves a few for each write in progress.
 const ABANDONED_MAX: usize = 10_000;
 
-/// The order of the variants is the order of the queue.
+/// How far a queued chunk has got. This is also the queue's sort key, so the order of the variants matters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
     Unranked {
         due: Instant,
     },
-    /// The least redundancy sorts last.
+    /// The chunk is ready to be rebuilt, and can survive the loss of this many more members. The most urgent chunks sort last.
     Ranked(std::cmp::Reverse<usize>),
 }
 
@@ -27,23 +29,23 @@ enum Stage {
 pub(crate) struct RebuildQueue {
     stages: BTreeMap<PieceId, Stage>,
     order: BTreeSet<(Stage, PieceId)>,
-    /// Pieces that the index names, but that do not read back.
+    /// Pieces that are in the index but cannot be read.
     damaged: BTreeSet<PieceId>,
-    /// Chunks with too few fragments that no object names. An open upload keeps those of its failed parts for as long as it likes.
-    /// They are still surveyed, but do not count as missing.
+    /// Chunks that have too few fragments and belong to no object. Failed parts of a multipart upload leave such chunks for as
+    /// long as the upload stays open. They are still checked, but do not count as missing.
     abandoned: BTreeSet<PieceId>,
-    /// Queued chunks of which this disk lacks nothing: they only wait to be trimmed.
+    /// Chunks that are queued only because this disk has surplus pieces of them to delete.
     surplus: BTreeSet<PieceId>,
-    /// Queued chunks of objects that have too few fragments. They stay queued, because a disk may return.
+    /// Chunks that an object needs, but that have too few fragments left. They stay queued, because a missing disk may return.
     lost: BTreeSet<PieceId>,
-    /// From when each queued chunk counts as owed.
+    /// The time from which each queued chunk counts as overdue.
     owed_from: BTreeMap<PieceId, Instant>,
-    /// When an owed chunk last left the queue.
+    /// When an overdue chunk last left the queue.
     advanced: Option<Instant>,
 }
 
 impl RebuildQueue {
-    /// How many chunks wait for a piece, without the abandoned ones.
+    /// Returns the number of queued chunks whose piece this disk lacks, not counting the remains of failed writes.
     pub(crate) fn len(&self) -> usize {
         let abandoned = self
             .abandoned
@@ -61,7 +63,7 @@ impl RebuildQueue {
         }
     }
 
-    /// Adds a chunk that only has to be trimmed.
+    /// Queues a chunk of which this disk lacks nothing, but has surplus pieces to delete.
     pub(super) fn add_surplus(&mut self, id: PieceId, due: Instant) {
         self.add(id, due);
         if self.stages.contains_key(&id.chunk()) {
@@ -90,7 +92,7 @@ impl RebuildQueue {
         }
     }
 
-    /// The chunks that are due for a survey.
+    /// Returns up to `limit` chunks that are due to be ranked by their remaining redundancy.
     pub(crate) fn unranked(&self, now: Instant, limit: usize) -> Vec<PieceId> {
         let due = self
             .order
@@ -119,7 +121,7 @@ impl RebuildQueue {
         }
     }
 
-    /// Keeps a lost chunk for another attempt, and returns whether its loss is news.
+    /// Marks a chunk as lost, and schedules another attempt at `due`. Returns `true` unless it was already marked.
     pub(crate) fn keep_lost(&mut self, chunk: PieceId, due: Instant) -> bool {
         self.add(chunk, due);
         if !self.stages.contains_key(&chunk) {
@@ -170,7 +172,7 @@ impl RebuildQueue {
         damaged.filter(|id| self.is_lost(*id)).collect()
     }
 
-    /// Its chunk stays queued, until the next attempt finds it in order.
+    /// Records that a damaged piece is readable again. Its chunk stays queued until the next attempt finds nothing to do.
     pub(super) fn note_intact(&mut self, id: PieceId) {
         self.damaged.remove(&id);
     }

@@ -1,4 +1,4 @@
-//! Prepare, Accept and Read of one register on one disk.
+//! Handles the Paxos requests Prepare and Accept, and reads, for one key (register) on one disk.
 
 use super::slots::AcceptOutcome;
 use super::{DiskReplica, node_error};
@@ -18,27 +18,29 @@ use std::time::Duration;
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::watch;
 
-/// How long a competing Prepare is held while a promise awaits its Accept, in milliseconds: about as long as an Accept takes.
-/// This keeps two proposers from preempting each other forever.
+/// After a promise, how many milliseconds a competing Prepare is delayed so that the first writer's Accept can arrive. That is
+/// about as long as an Accept takes. Without the delay, two writers could abort each other forever.
 const HOLD_MS: u64 = 20;
 
 impl DiskReplica {
-    /// Promises a ballot, and returns what is durably accepted.
+    /// Handles a Prepare: promises to refuse lower ballots for the key, and returns the key's durable value.
     pub(crate) async fn prepare(&self, request: PrepareRequest) -> Result<PrepareReply, NodeError> {
         let key = &request.key;
         let claim = &request.claim;
         self.adopt_generation(key.bucket, claim.generation).await?;
+
         let (mut may_hold, mut place) = (true, None);
         loop {
             self.inner.members.settled(request.partition).await?;
             let found = self.find_row(key).await?;
-            // A disk that is closed for writes makes no promises: the next start may still find an Accept whose fsync failed, and
-            // a promise given in between would have hidden it.
+            // A disk that is closed for writes must not promise. A write whose fsync failed may reappear after a restart, and
+            // this promise would have reported the key's value without it.
             self.inner.engine.check_writes().map_err(node_error)?;
+
             let now_ms = self.inner.environment.now_ms();
             let wait = {
                 let mut shard = self.inner.slots.lock(key);
-                // Held until the promise is given, so that none is given in an epoch that has ended.
+                // Hold this lock until the promise is given, so that the epoch cannot end in between.
                 let memberships = self.inner.members.memberships();
                 let guard =
                     self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
@@ -50,8 +52,9 @@ impl DiskReplica {
                 if let Err(refusal) = acceptor::prepare(&slot, &guard, claim) {
                     return Ok(PrepareReply::Refused(refusal));
                 }
+
                 let wait = if let Some(fate) = shard.pending(key) {
-                    // Wait for the pending Accept: it must be neither hidden nor reported before it is durable.
+                    // An Accept is being written. The reply must not omit its value, but may report it only once it is durable.
                     Wait::Fate(fate)
                 } else if let Some((changed, left_ms)) = may_hold
                     .then(|| shard.awaited(key, durable, now_ms, HOLD_MS))
@@ -75,9 +78,11 @@ impl DiskReplica {
                 place.get_or_insert_with(|| self.inner.lines.join(key, claim.ballot));
                 wait
             };
+
             match wait {
                 Wait::Fate(mut fate) => {
-                    // The sender always sends before it is dropped. If it did not, retrying could spin.
+                    // The sender always sends an outcome before it is dropped. If it ever does not, fail instead of looping
+                    // forever.
                     if fate.wait_for(Option::is_some).await.is_err() {
                         return Err(unavailable());
                     }
@@ -115,18 +120,19 @@ impl DiskReplica {
             ..
         } = &request;
         self.adopt_generation(key.bucket, claim.generation).await?;
-        // Identity rounds and replays are repairs, so they proceed even on a full disk.
+        // A full disk refuses only new writes that need space. Repairs have no `born` time, and always proceed.
         if claim.born.is_some()
             && AcceptRequest::takes_room(key, state.len(), body.len())
             && self.inner.engine.is_full()
         {
             return Err(node_error(EngineError::Full));
         }
-        // Reserve before taking the lock: while the disk stalls, requests that their senders abandon must not pile up in the
-        // queue.
+
+        // Reserve queue space before taking the lock. This keeps abandoned requests from piling up while the disk stalls.
         let bytes = u32::try_from(state.len().saturating_add(body.len())).unwrap_or(u32::MAX);
         let room = self.inner.engine.reserve_row(bytes).await;
         let room = room.map_err(node_error)?;
+
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
             self.inner.members.settled(*partition).await?;
@@ -149,6 +155,7 @@ impl DiskReplica {
                 return Err(unavailable());
             }
         };
+
         let done = fate.wait_for(Option::is_some).await;
         match done.ok().and_then(|fate| fate.clone()) {
             Some(Ok(())) => Ok(AcceptReply::Accepted),
@@ -167,21 +174,24 @@ impl DiskReplica {
     ) -> Result<AdmissionOutcome, NodeError> {
         let AcceptRequest { key, claim, .. } = request;
         let mut shard = self.inner.slots.lock(key);
-        // Held, like the generation below, until the record has its place in the log.
+        // Hold this lock until the record is queued in the log, so that the epoch cannot end in between.
         let memberships = self.inner.members.memberships();
         let mut guard = self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
+
         let Some(row) = self.row_now(found) else {
             return Ok(AdmissionOutcome::FindAgain);
         };
         let durable = row.map_or(Ballot::ZERO, |row| row.ballot);
         let slot = shard.slot(key, durable);
-        // Held until the record has its place in the log, so that no generation rises in between.
+
+        // Hold this lock until the record is queued in the log, so that the bucket's generation cannot rise in between.
         let admission = self.inner.generations.admission();
         guard.generation = admission.held(&self.inner.engine, key.bucket);
         let accepting = match acceptor::accept(&slot, &guard, claim) {
             Err(refusal) => return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal))),
             Ok(accepting) => accepting,
         };
+
         match (accepting, shard.pending(key)) {
             (Accepting::AlreadyDurable, _) => {
                 return Ok(AdmissionOutcome::Answered(AcceptReply::Accepted));
@@ -189,13 +199,16 @@ impl DiskReplica {
             (Accepting::AlreadyQueued, Some(fate)) => return Ok(AdmissionOutcome::OnItsWay(fate)),
             // Impossible, because both values were read under the same lock. Fail rather than guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
-            // One at a time: the later Accept could fail first, and the next Prepare would then miss the earlier one.
+            // Write one Accept per key at a time. If a later one failed first, the next Prepare would not wait for the earlier
+            // one.
             (Accepting::Append, Some(earlier)) => return Ok(AdmissionOutcome::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
+
         if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms) {
             return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal)));
         }
+
         let commit = self.inner.engine.submit_in_group(Mutation::Row {
             partition: request.partition,
             epoch: claim.epoch,
@@ -208,7 +221,7 @@ impl DiskReplica {
         Ok(AdmissionOutcome::Submitted(commit))
     }
 
-    /// Waits for an Accept's commit, and reports the result to the register.
+    /// Waits until an Accept is durable or has failed, and then wakes the requests that wait for its key.
     async fn decide(
         self,
         request: AcceptRequest,
@@ -232,15 +245,16 @@ impl DiskReplica {
         done
     }
 
-    /// Raises the horizon above a ballot that was accepted, even without a promise or as a replay of an old value, because an old
-    /// copy of this disk is recognised by its horizon. Runs in the background; one write per second covers all Accepts.
+    /// Raises the disk's recorded horizon after an Accept, because an old copy of this disk is recognised by its lower horizon.
+    /// A promise would raise it too, but some Accepts, such as repairs, come without one. Runs in the background; one write per
+    /// second covers all Accepts.
     async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.show_life(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
         }
     }
 
-    /// Returns what is durably accepted.
+    /// Returns the key's durable value and its ballot, with the inline body if the request asks for it.
     pub(crate) async fn read(
         &self,
         request: ReadRequest,
@@ -250,6 +264,7 @@ impl DiskReplica {
             .await?;
         // The loop below retries if compaction moves the body between the lookup and the read.
         self.inner.members.settled(request.partition).await?;
+
         for _ in 0..3 {
             let guard = self.guard(request.to, request.partition, key.bucket)?;
             let row = self.engine().look_up(|engine| engine.row(key));
@@ -264,6 +279,7 @@ impl DiskReplica {
             {
                 return Ok((ReadReply::Refused(refusal), Payload::new()));
             }
+
             let Some(row) = row else {
                 let empty = ReadReply::Row {
                     accepted: Ballot::ZERO,
@@ -271,6 +287,7 @@ impl DiskReplica {
                 };
                 return Ok((empty, Payload::new()));
             };
+
             let body = if request.wants_body {
                 self.body(&row).await
             } else {
@@ -285,8 +302,8 @@ impl DiskReplica {
                     return Ok((reply, body));
                 }
                 Err(error @ EngineError::Corrupt { .. }) => {
-                    // The row itself is intact and counts. A caller that wants the body sees that its length does not match the
-                    // state.
+                    // Only the body is damaged, so the row still counts towards a majority. The caller notices the missing
+                    // body, because the state records its length.
                     tracing::error!(%error, "an inline body is damaged; reading it from another replica");
                     let reply = ReadReply::Row {
                         accepted: row.ballot,
@@ -306,7 +323,8 @@ impl DiskReplica {
         found.await.map_err(node_error)
     }
 
-    /// The found row as it is now, without waiting; `None` if it must be looked up again.
+    /// Brings an earlier lookup up to date from memory, without waiting for the disk. Returns `Some(None)` if the key has no
+    /// row, and `None` if the lookup must be repeated.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
             RowLookup::Is(row) => Some(row),
@@ -322,11 +340,12 @@ impl DiskReplica {
 /// The outcome of admitting an Accept.
 enum AdmissionOutcome {
     Answered(AcceptReply),
-    /// Its record has its place in the log, and the register waits for [`DiskReplica::decide`].
+    /// The Accept's record is queued in the log. The caller must pass the commit to [`DiskReplica::decide`], which unblocks the
+    /// key.
     Submitted(Commit),
     /// The same Accept arrived earlier, and is being written.
     OnItsWay(watch::Receiver<AcceptOutcome>),
-    /// Another Accept of the register is being written, and must be decided first.
+    /// Another Accept of the same key is being written. Try again when it has finished.
     Behind(watch::Receiver<AcceptOutcome>),
     /// The row may have changed since it was looked up.
     FindAgain,
@@ -334,12 +353,13 @@ enum AdmissionOutcome {
 
 enum Wait {
     Fate(watch::Receiver<AcceptOutcome>),
-    /// For another proposer, at most this many milliseconds.
+    /// Wait for a competing writer to finish, for at most this many milliseconds.
     Rival(OwnedNotified, u64),
     Horizon,
 }
 
-/// The time before which a value must not be accepted. Only states that need a feature level above 0 can have one.
+/// Returns the time before which a value must not be accepted, because it relies on an object lock having expired. Returns 0 if
+/// there is no such time. The format of feature level 0 cannot carry one, so such states are not decoded.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {
     let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level::FIRST);
     let state = may_name.then(|| KeyState::decode(state).ok()).flatten();

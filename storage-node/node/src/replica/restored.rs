@@ -1,4 +1,5 @@
-//! A disk's side of a restore: its copy of the layout, and its mark (docs/internals/design/restores.md).
+//! Maintains the two files that a disk needs to be restored from a backup (docs/internals/design/restores.md): its copy of the
+//! layout, and the restore mark, which says that the disk is a restored copy.
 
 use super::DiskReplica;
 use ringfort_control::disk_layout;
@@ -12,7 +13,8 @@ use ringfort_wire::message::{RestoreMark, SurveyCopyReply};
 use std::path::Path;
 
 impl DiskReplica {
-    /// Applies a layout and stores its copy. The copy comes first only if the disk joins a partition.
+    /// Applies a layout, and saves a copy of it on the disk. If the disk joins a partition, the copy is saved first, so that a
+    /// backup never has data of a partition that its layout lacks.
     pub(super) async fn adopt_and_store(&self, layout: &Layout) -> Result<(), EngineError> {
         if self.start().mark.lock().is_pending {
             self.change_mark(|mark| mark.is_pending = false).await?;
@@ -37,7 +39,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Changes the mark durably.
+    /// Applies `change` to the disk's restore mark, first in its file and then in memory.
     pub(crate) async fn change_mark(
         &self,
         change: impl FnOnce(&mut RestoreMark),
@@ -75,7 +77,8 @@ impl DiskReplica {
         }
     }
 
-    /// The partitions that this disk has yet to merge, in order, each with its identity there.
+    /// Returns, in order, the partitions whose restored backups this disk has yet to merge, each with the disk's identity
+    /// there.
     pub(crate) fn unmerged(&self) -> Vec<(PartitionId, Replica)> {
         Vec::from_iter(self.inner.members.unmerged.read().clone())
     }

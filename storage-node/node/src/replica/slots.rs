@@ -1,7 +1,7 @@
 //! The state of a register that is not on disk: promises, and Accepts that are being written.
 //!
-//! Forgetting a promise can only raise it: a dropped entry leaves its ballot in a high-water mark that applies to every register
-//! without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.
+//! Old promises are evicted to bound memory. The highest evicted ballot then counts as promised for every key without an entry.
+//! So eviction can only raise a promise, which at worst makes a writer retry.
 
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_engine::EngineError;
@@ -17,7 +17,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 
 const SHARDS: usize = 64;
-/// The number of entries in a shard above which old promises are folded into the mark.
+/// The number of entries in a shard above which the older half is evicted.
 const ENTRIES_MAX: usize = 512;
 
 /// The result of a pending Accept; `None` while it is still being written.
@@ -36,7 +36,8 @@ pub(super) struct Shard {
 struct Entry {
     promised: Ballot,
     promised_ms: u64,
-    /// No Accept is awaited up to this ballot.
+    /// The highest ballot whose writer has said that it will send no Accept. Competing writers need not wait for ballots up to
+    /// it.
     withdrawn: Ballot,
     pending: Option<PendingAccept>,
     /// Notified when an Accept arrives, is decided or will not come. Created by the first waiter; usually there is none.
@@ -46,7 +47,7 @@ struct Entry {
 /// An Accept that is being written to disk.
 struct PendingAccept {
     ballot: Ballot,
-    /// Created by the first waiter.
+    /// Announces whether the write succeeded. The first request that has to wait creates the channel.
     fate: OnceCell<watch::Sender<AcceptOutcome>>,
 }
 
@@ -76,7 +77,7 @@ impl Slots {
 }
 
 impl Shard {
-    /// The register's slot; `durable` is what the engine holds.
+    /// Returns the key's promised, accepted and durable ballots. `durable` is the ballot of its stored row.
     pub(super) fn slot(&self, key: &RowKey, durable: Ballot) -> Slot {
         let entry = self.entries.get(key);
         let accepted = entry
@@ -90,14 +91,15 @@ impl Shard {
         }
     }
 
-    /// The Accept that is being written, if any.
+    /// If an Accept of this key is being written, returns a receiver for its outcome.
     pub(super) fn pending(&self, key: &RowKey) -> Option<watch::Receiver<AcceptOutcome>> {
         let pending = self.entries.get(key)?.pending.as_ref()?;
         let fate = pending.fate.get_or_init(|| watch::Sender::new(None));
         Some(fate.subscribe())
     }
 
-    /// If a promise younger than `hold_ms` still awaits its Accept: what to wait on, and the remaining hold time.
+    /// Checks whether another writer got a promise less than `hold_ms` ago, and has not sent its Accept yet. If so, returns a
+    /// future that resolves when that changes, and how many milliseconds are left to wait.
     pub(super) fn awaited(
         &self,
         key: &RowKey,
@@ -111,7 +113,7 @@ impl Shard {
         }
         let left_ms = (entry.promised_ms + hold_ms).checked_sub(now_ms)?;
         (left_ms > 0 && left_ms <= hold_ms).then(|| {
-            // Created under the lock, so that it also catches an Accept that arrives before it is first polled.
+            // Create the future under the lock, so that it also sees an Accept that arrives before its first poll.
             let changed = entry.changed.get_or_init(Arc::default);
             (Arc::clone(changed).notified_owned(), left_ms)
         })
@@ -122,7 +124,7 @@ impl Shard {
         self.forget();
     }
 
-    /// Stops awaiting the Accept of a ballot, and of the lower ones that it has superseded.
+    /// Records that no Accept will come for `ballot` or a lower one, and wakes the competing writers.
     pub(super) fn withdraw(&mut self, key: &RowKey, ballot: Ballot) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.withdrawn = entry.withdrawn.max(ballot);
@@ -138,7 +140,7 @@ impl Shard {
             fate: OnceCell::new(),
         });
         entry.tell_changed();
-        // Only after `pending` has pinned the entry: a forgotten pending Accept would be hidden from the next Prepare.
+        // Evict only after setting `pending`, which protects the entry. Otherwise the next Prepare could miss this Accept.
         self.forget();
     }
 
@@ -168,7 +170,7 @@ impl Shard {
         }
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
-        // The row itself implies a promise as high as its ballot.
+        // Drop the entry if it adds nothing: a stored row already acts as a promise of its own ballot.
         let highest = entry.promised.max(entry.withdrawn);
         if entry.pending.is_none() && highest <= durable.max(self.forgotten) {
             self.entries.remove(key);

@@ -23,15 +23,16 @@ const FORMAT_VERSION: u8 = 1;
 /// How many unconfirmed starts are remembered.
 const UNFINISHED_MAX: usize = 1_024;
 
-/// This start of a disk.
+/// One start-up of a disk: its id, and whether the cluster has confirmed that the disk is not an old copy of itself.
 #[derive(Debug)]
 pub(crate) struct Start {
     path: PathBuf,
     own: BootId,
-    /// The starts that the disk knew about when this one began.
+    /// The ids of earlier starts that were recorded on the disk.
     known: Vec<BootId>,
     standing: Mutex<StartStanding>,
-    /// The era and version of the layout that confirmed this start; older layouts say nothing about it.
+    /// The era and version of the layout that confirmed this start. Older layouts still name an earlier start, which is no
+    /// conflict.
     taken_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
     was_live_copy: bool,
@@ -45,9 +46,9 @@ pub(crate) struct Start {
 pub(crate) enum StartStanding {
     /// The control set has not yet confirmed that this is the disk's newest copy.
     Asking,
-    /// It may vote.
+    /// The start is confirmed, so the disk may vote.
     Taken,
-    /// It may not vote; the text tells an operator why.
+    /// The disk may not vote. The text tells an operator why.
     Refused(DiskFault, String),
 }
 
@@ -61,8 +62,8 @@ struct BootRecord {
 ringfort_pins::pin!("file-boot", types: [BootRecord]);
 
 impl Start {
-    /// Durably records a start in the disk's folder. Blocks. An unreadable file names no start: the control set then treats the
-    /// disk as an old copy, because its history is unknown.
+    /// Durably records a new start in the disk's folder. Blocks. If the record of earlier starts is damaged, the disk's history
+    /// is unknown, and the cluster will treat the disk as an old copy.
     ///
     /// # Errors
     /// If the file cannot be read or written.
@@ -77,11 +78,13 @@ impl Start {
             }
             Err(error) => return Err(error),
         };
+
         thin(&mut noted.unfinished);
         let known = noted.unfinished.iter().chain(&noted.taken).copied();
         let known = known.collect();
         noted.unfinished.push(own);
         write(&path, &noted)?;
+
         file::create_folder(&folder.join(disk_layout::FOLDER))?;
         let mark = disk_layout::read_mark(folder)?;
         Ok(Self {
@@ -122,12 +125,13 @@ impl Start {
         self.own
     }
 
-    /// The starts that the disk knew about when this one began.
+    /// Returns the ids of earlier starts that were recorded on the disk.
     pub(crate) fn known(&self) -> &[BootId] {
         &self.known
     }
 
-    /// Whether a layout is consistent with this start. If not, another copy of the disk has started since.
+    /// Whether a layout is consistent with this start. `place` is the layout's era and version, and `named` is the start that
+    /// it records for this disk. A mismatch means that another copy of the disk has started since.
     pub(crate) fn agrees_with(&self, place: (Era, u64), named: Option<BootId>) -> bool {
         place < *self.taken_at.lock() || named.is_none_or(|named| named == self.own)
     }
@@ -148,12 +152,14 @@ impl Start {
         Ok(())
     }
 
-    /// Whether the disk was copied while it ran, and has been neither restored nor refilled since.
+    /// Whether the disk's files were copied while it was running. Restoring the copy properly, or refilling it from other
+    /// disks, clears this.
     pub(crate) fn is_live_copy(&self) -> bool {
         self.was_live_copy && !self.was_old_copy()
     }
 
-    /// Blocks. A live copy keeps its original's note, so that the next start recognises it too.
+    /// Records in the disk's folder whether the disk is running. Blocks. Does nothing for a copy of a running disk, so that the
+    /// next start finds the same evidence of the copying.
     pub(crate) fn note_running(&self, is_running: bool) {
         if let Some(folder) = self.folder().filter(|_| !self.is_live_copy()) {
             note_running(folder, is_running);
@@ -181,9 +187,10 @@ impl Start {
     }
 }
 
-/// Makes room for one more start. Any start may have been confirmed without the disk hearing of it. The one that matters is the
-/// last that a control set decided on: one of the first if the set has been unreachable since, or one of the last if it is back.
-/// So entries are dropped from the middle.
+/// Makes room in the list of unconfirmed starts by dropping entries from its middle.
+///
+/// The cluster may have confirmed one of them without the disk getting the answer, and the latest such start must stay. It is
+/// among the first if the cluster has been unreachable since, or among the last if the cluster is back.
 fn thin(unfinished: &mut Vec<BootId>) {
     if let Some(surplus) = (unfinished.len() + 1).checked_sub(UNFINISHED_MAX) {
         let from = (unfinished.len() - surplus) / 2;
@@ -216,7 +223,7 @@ mod tests {
         let first = Start::note(folder.path(), boot(1)).unwrap();
         assert!(first.known().is_empty());
         first.finish((Era(0), 1)).unwrap();
-        // Two starts that the control set has not taken, or has and the answer was lost.
+        // The next two starts get no confirmation, as if the request or its answer had been lost.
         assert_eq!(
             Start::note(folder.path(), boot(2)).unwrap().known(),
             [boot(1)]
@@ -242,7 +249,7 @@ mod tests {
         }
         assert!(!start.agrees_with((Era(0), 7), Some(boot(3))));
         assert!(!start.agrees_with((Era(1), 1), Some(boot(3))));
-        // As it was before this start was taken.
+        // A layout from before this start was confirmed may name another start.
         assert!(start.agrees_with((Era(0), 6), Some(boot(3))));
     }
 
@@ -257,7 +264,7 @@ mod tests {
         let mut bytes = std::fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        // The second copy knows it.
+        // The second copy of the file still records the first start.
         let second = Start::note(folder.path(), boot(2)).unwrap();
         assert_eq!(second.known(), [boot(1)]);
         std::fs::write(&path, &bytes).unwrap();
@@ -270,7 +277,8 @@ mod tests {
         );
     }
 
-    /// Whichever the control set has taken last, before it went away or now that it is back.
+    /// The disk must remember both its earliest and its latest unconfirmed starts, because the cluster may have confirmed one
+    /// just before an outage or just after it.
     #[test]
     fn a_disk_opens_however_often_it_was_started_without_a_control_set() {
         let folder = tempfile::tempdir().unwrap();

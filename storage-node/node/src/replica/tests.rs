@@ -1,6 +1,5 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! One disk's replica on a simulated disk, for the submodules to test against the rules of
-//! docs/internals/design/register.md.
+//! A replica on a simulated disk. The submodules use it to test the rules in docs/internals/design/register.md.
 
 mod chunks;
 mod compared;
@@ -53,13 +52,13 @@ fn options() -> EngineOptions {
     EngineOptions {
         segment_bytes: 1 << 20,
         reserve_bytes: 0,
-        // Pages must not depend on the machine's load.
+        // Never end a scan for lack of time, so that page sizes do not depend on the machine's load.
         scan_time: std::time::Duration::from_secs(3_600),
         ..EngineOptions::default()
     }
 }
 
-/// One partition, on this disk alone.
+/// Returns a layout with one partition, whose only member is `disk`.
 pub(crate) fn layout(disk: DiskId) -> Layout {
     Layout {
         nodes: vec![NodeEntry::new(
@@ -135,7 +134,7 @@ impl Rig {
         replica
     }
 
-    /// The power goes, and comes back.
+    /// Simulates a power cut, and opens the disk again with only the data that was synced.
     async fn crash(self) -> Self {
         let Self {
             disk,

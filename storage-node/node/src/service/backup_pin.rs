@@ -1,4 +1,4 @@
-//! Pins all of the node's disks at once.
+//! Takes, shows or releases a backup pin on all of the node's disks at once. A pin keeps a disk's files while they are copied.
 
 use crate::node::{Node, make_room};
 use futures_util::future::join_all;

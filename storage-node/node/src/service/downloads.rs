@@ -1,4 +1,5 @@
-//! The holds of downloads. Every disk gets them, because a body's chunks may be on any.
+//! Handles the holds that keep an object's chunks from being deleted during a download. Every disk gets each hold, because the
+//! chunks may be on any of them.
 
 use crate::node::Node;
 use ringfort_wire::message::{

@@ -9,7 +9,7 @@ pub(super) async fn survey(node: &Node, request: &SurveyFeedsRequest) -> SurveyF
     let layout = layout
         .as_deref()
         .filter(|it| it.version == request.layout_version);
-    // An old copy's data does not count.
+    // Skip unconfirmed disks, which may be old copies with outdated data.
     let disks = node.disks_open().into_iter().filter(|it| it.is_taken());
     let surveys = disks.map(|disk| {
         let seen = request.marks.iter().find(|(of, _)| *of == disk.id());

@@ -5,7 +5,7 @@ use ringfort_ring::level::{self, Level};
 use ringfort_types::form::level_of;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 
-/// Accepts a state only if its format may be stored now.
+/// Fails if the format of `state` needs a higher feature level than the cluster has reached.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
     let reached = layout.map_or(Level::FIRST, |layout| layout.level);
     match level_of(state) {
@@ -20,7 +20,7 @@ pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeErr
     }
 }
 
-/// Whether a link may be stored now. An earlier release could not open the disk afterwards.
+/// Whether the cluster's feature level allows chunks to be stored as links. Earlier releases cannot open a disk that has one.
 pub(super) fn admits_links(layout: Option<&Layout>) -> bool {
     layout.is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
 }

@@ -17,7 +17,8 @@ pub(super) fn node_health(node: &Node) -> NodeHealthReply {
     }
 }
 
-/// The conductor takes a disk that is left out for absent. One that is busy rebuilding its index is not.
+/// Returns the health of each disk that responds. The cluster treats unlisted disks as absent, so the list includes those that
+/// are still opening, for example because they are rebuilding their index.
 fn responsive_disks(node: &Node) -> Vec<DiskHealth> {
     let opening = node.disks_opening().into_iter().map(|disk| DiskHealth {
         disk,

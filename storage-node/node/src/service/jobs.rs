@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 /// A gateway that has been silent this long is no longer listed.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
-/// One gateway must not make the list too large to send.
+/// The maximum size of one gateway's report, so that it cannot make the list of all reports too large to send.
 const REPORT_MAX_BYTES: usize = 32 << 10;
 
 /// The latest report of each gateway, and when it arrived.

@@ -36,7 +36,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// An answer waits for its turn until the request is this old, which is well within any deadline.
+/// The reply to a background request is delayed if that work has exceeded its share of disk time. The delay ends at the latest
+/// this long after the request arrived, which is well within any deadline.
 const HELD_BACK_MAX: Duration = Duration::from_secs(2);
 
 type Answer = Result<(Response, Payload), NodeError>;
@@ -47,9 +48,11 @@ impl Service for Node {
             let refused = NodeError::new(NodeErrorCode::Unauthorised, "only members may ask this");
             return Box::pin(std::future::ready(Err(refused)));
         }
+
         let (node, timer) = (self.clone(), self.time_served(&request));
         let share = share_of(&request).and_then(|share| Some((share, self.coordinator()?)));
-        // The future of `answer` is as large as the largest request needs. The frequent ones get small futures of their own.
+        // The future of `answer` is as large as its largest branch. So the most frequent requests get small futures of their
+        // own.
         let work: BoxFuture<Answer> = match request {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
             Request::Accept(request) => Box::pin(accept(node, request, payload)),
@@ -57,17 +60,19 @@ impl Service for Node {
             Request::Withdraw(request) => Box::pin(async move { withdraw(&node, &request) }),
             request => Box::pin(async move { answer(&node, &peer, request, payload).await }),
         };
+
         let work: BoxFuture<Answer> = match timer {
             None => work,
             timer => Box::pin(work.inspect(|outcome| CallTimer::end(timer, outcome))),
         };
+
         let Some((share, by)) = share else {
             return work;
         };
         let latest = Instant::now() + HELD_BACK_MAX;
         Box::pin(Account::scope(share, percent_of(share, by), async move {
             let answer = work.await;
-            // What is left of the debt delays the next request.
+            // Delay the reply until the disk time that it used is paid off. After a timeout, the rest delays the next request.
             let _ = timeout_at(latest, next_turn()).await;
             answer
         }))
@@ -93,7 +98,8 @@ fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
 
 async fn read(node: Node, request: ReadRequest) -> Answer {
     let disk = node.disk(request.to.disk)?;
-    // Idle jobs and health reports keep reading the system's own rows, from memory.
+    // Only clients' reads keep a disk from spinning down. Idle jobs and health reports read system rows all the time, but from
+    // memory.
     if request.wants_body && !request.key.bucket.may_use_reserve() {
         disk.engine().note_use();
     }
@@ -319,7 +325,8 @@ async fn link_chunk(node: &Node, request: LinkChunkRequest) -> Result<LinkChunkR
     node.disk(request.to.disk)?.link_chunk(request).await
 }
 
-/// Whether the chunk's writer would read it from this replica first. A writer in this process prefers this node's disks.
+/// Whether the gateway that writes this chunk would also read it from this replica, so that caching it here is useful. A
+/// gateway in this process prefers this node's disks.
 fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
     if let Some(id) = PieceId::parse(request.chunk.id.0)
         && let Piece::Fragment(index) = id.piece()
@@ -344,7 +351,7 @@ fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeErr
     node.disk(disk)
 }
 
-/// The one disk that a scan is for.
+/// Returns the disk that a scan addresses. Fails unless all entries of `wanted` name the same disk.
 fn disk_of<'a>(node: &'a Node, wanted: &[LeafSet]) -> Result<&'a DiskReplica, NodeError> {
     let disk = wanted.first().map(|set| set.to.disk);
     disk.filter(|disk| wanted.iter().all(|set| set.to.disk == *disk))
@@ -409,27 +416,31 @@ fn sync_status(node: &Node) -> SyncStatusReply {
         copied: 0,
         copied_bytes: 0,
     };
+
     if let Some(layout) = node.layout() {
         reply.layout_version = layout.version;
         for disk in node.disks_open() {
             let why = disk.is_over();
             let is_closed = why.is_some();
-            // A disk reported as closed is put out for good, so omit one that a restart or other disks may fix.
+            // The cluster permanently removes a disk that is reported as closed. So omit a disk that may still recover, after a
+            // restart or with the help of other disks.
             let is_curable = is_closed && (!disk.is_lost() || node.is_arriving(&layout));
             if !is_curable {
                 reply.used.push((disk.id(), disk.status().live_bytes));
                 reply.closed.extend(why.map(|why| (disk.id(), why)));
             }
-            // What an old copy believes about itself does not count.
+
+            // An unconfirmed disk may be an old copy, so its progress and horizon cannot be trusted.
             if disk.is_taken() {
                 disk.sync_status(&layout, &mut reply);
                 if is_closed {
-                    // What a closed disk has copied must not complete a move.
+                    // A move must not complete on the strength of data that was copied to a failed disk.
                     reply.synced.retain(|(of, ..)| *of != disk.id());
                 }
                 reply.horizons.push((disk.id(), disk.promised_up_to()));
             }
         }
+
         let totals = node.join_totals();
         reply.copied = totals.rows + totals.chunks + totals.steps;
         reply.copied_bytes = totals.bytes;
@@ -447,8 +458,8 @@ fn status(node: &Node) -> NodeStatusReply {
     }
 }
 
-/// The node's part of a survey: its disks that are not lost. This includes disks that are waiting for the control set to confirm
-/// them, although they do not serve yet.
+/// Tells a forced recovery which of this node's disks are usable. That includes disks that do not serve yet because they are
+/// waiting for the cluster to confirm their start.
 fn usable_disks(node: &Node) -> SurveyRecoveryReply {
     let disks = node.disks_open();
     let usable = disks.iter().filter(|disk| disk.is_over().is_none());
@@ -475,7 +486,7 @@ fn garbage_status(node: &Node) -> GarbageStatusReply {
     }
 }
 
-/// Lets an `Arc<Node>` be handed out as a service.
+/// Returns the node as a handler for requests.
 #[must_use]
 pub fn as_service(node: &Node) -> Arc<dyn Service> {
     Arc::new(node.clone())

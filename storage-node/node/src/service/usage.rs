@@ -11,13 +11,15 @@ pub(super) fn usage(node: &Node, request: &UsageRequest) -> Result<UsageReply, N
             "too many buckets in one request",
         ));
     }
+
     let mut disks = Vec::new();
-    // An old copy's data does not count.
+    // Skip unconfirmed disks, which may be old copies with outdated data.
     for disk in node.disks_open().into_iter().filter(|it| it.is_taken()) {
         let engine = disk.engine();
         if engine.unavailable().is_some() {
             continue;
         }
+
         let held = request.buckets.iter().map(|bucket| {
             let by_partition = engine.usage(*bucket)?.into_iter();
             let by_partition = by_partition.filter(|(it, _)| !engine.partition(*it).is_lost());

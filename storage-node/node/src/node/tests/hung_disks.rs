@@ -1,4 +1,5 @@
-//! One of two disks hangs under load. The seed draws which kinds of calls hang, from which call on, and the requests.
+//! Tests a node with two disks, of which one hangs under load. The seed determines the requests, which kinds of calls hang, and
+//! when.
 //!
 //! Threads are real, so a seed fixes the fault and the load but not the order of events. The test ticks the watchdog itself.
 
@@ -20,7 +21,8 @@ const SEEDS: u64 = 12;
 const KEYS: u64 = 50;
 const REQUESTS: usize = 200;
 const BUCKET: BucketId = BucketId([3; 16]);
-/// Lookups, scans and reads; the writer, the checkpointer, the horizon and the probe.
+/// The most threads that a hung disk may block: a pool each for lookups, scans and reads, and one thread each for the writer,
+/// the checkpointer, the horizon and the probe.
 const HELD_MAX: usize = 3 * READS_AT_ONCE + 4;
 
 fn key(number: u64) -> RowKey {
@@ -45,7 +47,7 @@ fn row(partition: u32, number: u64) -> Mutation {
     }
 }
 
-/// A request for the disk that holds this partition.
+/// Returns a random request for the disk that holds this partition.
 fn draw(random: &mut Random, node: &Node, partition: u32) -> Request {
     let (epoch, generation, key) = (Epoch(1), Generation(0), key(random.below(KEYS)));
     let to = Replica {
@@ -111,7 +113,7 @@ fn draw(random: &mut Random, node: &Node, partition: u32) -> Request {
     }
 }
 
-/// Fields are dropped in order: the disk must return before the runtime waits for its threads.
+/// One run of the test. `rig` must be dropped first, so that the disk stops hanging before the runtime waits for its threads.
 struct Run {
     rig: Rig,
     node: Arc<Node>,
@@ -222,7 +224,7 @@ fn a_hung_disk_holds_few_threads_is_reported_and_returns() {
             load.push(if run.random.chance(1, 2) {
                 run.runtime.spawn(answer.map(drop))
             } else {
-                // Its caller gives up.
+                // Poll the request once and drop it, as if its caller had given up.
                 run.runtime.spawn(async { drop(answer.now_or_never()) })
             });
         }
@@ -245,7 +247,8 @@ fn a_hung_disk_holds_few_threads_is_reported_and_returns() {
     }
 }
 
-/// One task runs the jobs of all disks, and no timeout can end a call that blocks its own task.
+/// A blocking lookup must give up by itself. One task runs the jobs of all disks, and an async timeout cannot fire while that
+/// task is blocked.
 #[test]
 fn a_task_gives_up_on_a_lookup_that_hangs() {
     let mut run = Run::new(0);

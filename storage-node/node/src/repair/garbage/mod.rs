@@ -1,12 +1,14 @@
 //! Garbage collection (docs/internals/design/garbage.md and bodies.md): tombstones that all replicas hold, parts of finished
 //! uploads, chunks that nothing refers to or ever will, and whatever a removed bucket left behind.
 //!
-//! A pass scans the disk's rows that may be garbage, then its chunks, a bounded piece at a time; chunks that do not fit into one
-//! pass are left for the next. The first member handles what all members hold. What only one may hold (a chunk whose deletion it
-//! missed) is checked by the members in turn, one per pass. Two may act at once: each step is safe on its own, whoever else takes
-//! it.
+//! A pass over a disk first scans the rows that may be garbage, and then the chunks, in small steps. If there are too many
+//! chunks, the next pass continues the scan.
 //!
-//! It skips moving partitions, and leaves freeing the space to compaction.
+//! A partition's first member drops the tombstones, because all members hold them. Other garbage may be on only one member,
+//! such as a chunk whose deletion it missed. So the members take turns to look for that, one per pass. Every step is safe even
+//! if two members take it at once.
+//!
+//! Collection skips partitions that are moving. Compaction frees the space later.
 
 mod orphans;
 mod pass;
@@ -27,18 +29,19 @@ use std::time::Duration;
 pub struct GarbagePace {
     /// The time between the end of a pass and the start of the next.
     pub every: Duration,
-    /// The longest rest between the starts of two scans of the chunks. A scan costs one read per chunk.
+    /// The interval between the starts of two scans of all chunks, unless a short `orphan_age` reduces it. A scan costs one
+    /// read per chunk.
     pub chunks_every: Duration,
     /// Roughly how many chunks one pass reads; the next pass continues after them.
     pub chunks_at_once: usize,
     /// How long a tombstone is kept: longer than any message can be in flight, and longer than retries are remembered.
     pub tombstone_age: Duration,
-    /// An operation this old may no longer start a round, and what it left behind is deleted. Must exceed the longest upload of
-    /// one body.
+    /// The age at which an unfinished write is given up: it can no longer commit, and its chunks are deleted. Must exceed the
+    /// time of the longest upload of one body.
     pub orphan_age: Duration,
     /// How long unreferenced chunks are kept for reads in progress.
     pub delete_grace: Duration,
-    /// The pause between two pieces, and between two owners that other replicas are asked about.
+    /// The pause between two steps of a pass, and after each key for which other replicas had to be asked.
     pub pause: Duration,
     /// Roughly how many tombstones are gathered before they are dropped; their keys are held in memory.
     pub tombstones_at_once: usize,
@@ -50,7 +53,7 @@ impl Default for GarbagePace {
         Self {
             every: Duration::from_secs(600),
             chunks_every: Duration::from_secs(2 * 60 * 60),
-            // On a spinning disk, a minute and a half out of every ten.
+            // Reading this many chunks takes a spinning disk about 90 seconds, once every ten minutes.
             chunks_at_once: 10_000,
             tombstone_age: DAY,
             orphan_age: DAY,
@@ -89,19 +92,19 @@ pub struct GarbageReport {
     pub tombstones: u64,
     /// Tombstones that were dropped from all replicas.
     pub rows_dropped: u64,
-    /// Partitions whose floor was raised to drop them.
+    /// How often a partition's floor (the ballot up to which it refuses writes) was raised so that tombstones can be dropped.
     pub floors_raised: u64,
     /// Partitions skipped because a member was unreachable or lacked a tombstone.
     pub partitions_waiting: u64,
-    /// Part registers that were emptied because their upload had ended.
+    /// Rows of multipart parts that were deleted because their upload had ended.
     pub parts_emptied: u64,
-    /// Registers in removed buckets that were emptied.
+    /// Rows that were deleted because their bucket had been removed.
     pub rows_buried: u64,
-    /// Unreferenced operations and uploads whose chunks were found; counted by each disk that had some.
+    /// Writes and uploads that left chunks behind which nothing refers to. Each disk that finds such chunks counts their owner.
     pub orphans: u64,
-    /// Their chunks, whose deletion was requested on all replicas.
+    /// Unreferenced chunks whose deletion was requested on all replicas.
     pub chunks_deleted: u64,
-    /// The size of those chunks in bytes, counting one replica of each.
+    /// The size of the deleted chunks in bytes, counting one replica of each.
     pub chunk_bytes_deleted: u64,
     /// Steps that failed; the next pass tries again.
     pub failed: u64,
@@ -129,14 +132,14 @@ impl GarbageReport {
     }
 }
 
-/// The passes of a node since it started.
+/// The results of a node's garbage collection since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GarbageTotals {
-    /// How many have run.
+    /// How many passes have run.
     pub passes: u64,
-    /// All of them together.
+    /// The sum of all passes.
     pub all: GarbageReport,
-    /// The last one.
+    /// The result of the last pass.
     pub last: GarbageReport,
 }
 

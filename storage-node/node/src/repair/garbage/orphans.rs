@@ -1,9 +1,9 @@
-//! Chunks that nothing refers to or ever will (docs/internals/design/garbage.md). A pass over a disk's chunks finds them: each
-//! records its owner.
+//! Finds and deletes chunks that nothing refers to or ever will (docs/internals/design/garbage.md). Each chunk records its
+//! owner: the key, and the write or upload that stored it.
 //!
-//! Reads filter out the live ones: first of this disk's rows, then of the others'. A read never justifies a deletion, because a
-//! late writer may still refer to what it wrote. An unreferenced owner is dead only after an identity write that carried a birth
-//! bound.
+//! Most chunks turn out to be in use when their key is read, first on this disk and then on a majority. But a read never
+//! justifies a deletion, because a slow writer may still commit. So the collector first writes the key's value again with a
+//! *birth bound*, which makes the replicas refuse all writes that began before that time.
 
 use super::pass::Pass;
 use super::rules::{is_named_here, is_spared, is_young};
@@ -17,18 +17,19 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How many owners one pass remembers: their chunks turn up one by one, all over the disk.
+/// For how many owners (writes or uploads) a pass caches its verdict. An owner's chunks are scattered, so it comes up
+/// repeatedly.
 const JUDGED_MAX: usize = 1_000;
-/// How many of their chunk ids it remembers: a large object has a quarter of a million.
+/// How many chunk ids the cached verdicts may hold in total. One large object has a quarter of a million.
 const NAMED_MAX: usize = 1_000_000;
 
-/// How long after its grace period a chunk still counts as being deleted.
+/// How long a deletion may take after its grace period. Until then, later passes skip the chunk.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// How many versions of a key on this disk are searched for an owner, before other disks are asked.
+/// How many of a key's versions on this disk are searched for a reference to a chunk, before other disks are asked.
 const VERSIONS_NEAR: usize = 64;
 
-/// The verdicts on the owners that this pass has seen.
+/// Caches, for each write or upload that this pass has checked, which of its chunks are still needed.
 #[derive(Debug, Default)]
 pub(super) struct OwnerVerdicts {
     fates: HashMap<ChunkOwner, OwnerVerdict>,
@@ -38,11 +39,11 @@ pub(super) struct OwnerVerdicts {
 
 #[derive(Clone, Debug)]
 enum OwnerVerdict {
-    /// A read showed it alive: these chunks are spared.
+    /// A read showed that these chunks of the owner are in use. It proves nothing about the owner's other chunks.
     Living(Owned),
-    /// Dead after an identity write with a bound, or in a removed bucket: all chunks except these are deleted.
+    /// The owner can no longer commit, or its bucket was removed. All its chunks except these can be deleted.
     Dead(Owned),
-    /// Could not be determined in this pass.
+    /// Checking the owner failed, so this pass keeps its chunks.
     Unknown,
 }
 
@@ -98,11 +99,13 @@ impl Pass<'_> {
                 }
             }
         }
+
         for (key, mut chunks) in by_key {
             let is_moving = self.layout.rule(key.1).is_none_or(|rule| rule.is_joint());
             if is_moving {
                 continue;
             }
+
             let row = RowKey::object(key.0, key.2.clone());
             if !self.may_be_gone(key.0).await {
                 chunks.retain(|(_, owner)| !is_young(&owner.owner, bound));
@@ -117,6 +120,7 @@ impl Pass<'_> {
             if chunks.is_empty() {
                 continue;
             }
+
             match self.judge_key(&key, &row, &chunks, bound).await {
                 Ok(found) => dead.extend(found),
                 Err(error) => {
@@ -128,6 +132,7 @@ impl Pass<'_> {
             }
             tokio::time::sleep(self.collector.pace.pause).await;
         }
+
         self.delete(dead);
     }
 
@@ -143,7 +148,7 @@ impl Pass<'_> {
             .any(|row| is_named_here(row, owner, chunk) && exists(row))
     }
 
-    /// Which of these chunks of one key are dead.
+    /// Returns those of one key's `chunks` that can be deleted.
     async fn judge_key(
         &mut self,
         key: &Key,
@@ -159,10 +164,12 @@ impl Pass<'_> {
             }
             return Ok(chunks.iter().map(|(chunk, _)| *chunk).collect());
         }
+
         let mut suspects = self.filter_by_read(bucket, row, chunks, bound).await?;
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
+
         let coordinator = self.collector.coordinator.clone();
         let state = coordinator
             .write_with_bound::<KeyState>(bucket, row, bound)
@@ -176,7 +183,8 @@ impl Pass<'_> {
         Ok(suspects.into_iter().map(|(chunk, _)| chunk).collect())
     }
 
-    /// The chunks that are old enough to be judged, and that a linearizable read does not show to be alive.
+    /// Reads the key from a majority, and returns the chunks that it does not refer to. Omits the chunks of writes that began
+    /// at or after `bound`, which may still be in progress.
     async fn filter_by_read(
         &mut self,
         bucket: BucketRef,
@@ -221,7 +229,8 @@ impl Pass<'_> {
         Ok(named)
     }
 
-    /// Marks an owner as dead, except for the chunks named by the value chosen with the bound. Counted once per pass.
+    /// Records that all of an owner's chunks except `owned` can be deleted. The report counts the owner only if this is not
+    /// cached yet.
     fn mark_dead(&mut self, owner: &ChunkOwner, owned: Owned) {
         let is_known = matches!(self.judged.fates.get(owner), Some(OwnerVerdict::Dead(_)));
         if !is_known {
@@ -230,7 +239,8 @@ impl Pass<'_> {
         }
     }
 
-    /// How many pieces like this one make up its chunk.
+    /// Returns how many pieces of this size make up the whole chunk: the number of data fragments if `id` is a fragment, and
+    /// otherwise 1.
     fn pieces_per_chunk(&self, id: ChunkId) -> u64 {
         let pool = self
             .layout

@@ -1,4 +1,4 @@
-//! One pass over one disk, step by step: rows, the tombstones found among them, chunks.
+//! One pass of garbage collection over one disk. It scans the rows, drops the tombstones among them, and then scans the chunks.
 
 use super::orphans::OwnerVerdicts;
 use super::rules::{Kind, has_turn, is_first, kind_of, needs_parts};
@@ -32,12 +32,13 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const ROWS_A_STEP: usize = 1_000;
 /// Chunks examined in one step.
 const CHUNKS_A_STEP: usize = 500;
-/// How far other members' clocks may lag behind this node's; added to the ages.
+/// How far other members' clocks may lag behind this node's. It is added to each minimum age, so that all members agree on what
+/// is old.
 const SKEW_MS: u64 = 1_000;
 /// How many chunks are remembered as being deleted.
 const CONDEMNED_MAX: usize = 500_000;
 
-/// Everything that passes need.
+/// The connections and settings that all passes of garbage collection share.
 pub(crate) struct Collector {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -61,9 +62,9 @@ impl Collector {
 /// State carried from one pass to the next. Safe to lose.
 #[derive(Debug, Default)]
 pub(crate) struct GarbageMemory {
-    /// The number of passes so far, which determines whose turn it is.
+    /// The number of passes so far. The members of a partition take turns to check its rows, by this count.
     pub(crate) pass: u64,
-    /// The number of chunk scans, and when the last one began. Turns for chunks are counted separately.
+    /// The number of chunk scans so far. The members of a partition take turns to check its chunks, by this count.
     chunk_pass: u64,
     chunks_begun: Option<Instant>,
     /// Where the next pass resumes the chunk scan, if the last one did not finish it.
@@ -93,7 +94,8 @@ impl GarbageMemory {
         }
     }
 
-    /// Resumes the chunk scan, or starts a new one if it is due. `first` gives the turn and the starting point of the first scan.
+    /// Resumes the chunk scan, or starts a new one if the last began at least `rest` ago. For the first scan after startup,
+    /// `first` supplies the initial value of `chunk_pass` and the chunk id to start after.
     fn begin_chunks(
         &mut self,
         rest: Duration,
@@ -118,7 +120,7 @@ impl GarbageMemory {
 }
 
 enum Stage {
-    /// Rows from here on.
+    /// Scan the rows after this position, or from the start.
     Rows(Option<ScanCursor>),
     /// Drop the gathered tombstones, then resume the rows from here, if any are left.
     Tombstones(Option<ScanCursor>),
@@ -134,13 +136,14 @@ pub(super) struct Pass<'a> {
     pub(super) layout: &'a Layout,
     pub(super) report: GarbageReport,
     stage: Stage,
-    /// Buckets whose rows are all examined.
+    /// Buckets that may have been removed. The pass examines all of their rows, not just the likely garbage.
     suspicious: Arc<BTreeSet<BucketId>>,
     /// How many chunks have been read.
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
-    /// The floors to raise, so that undated tombstones begin to age.
+    /// The floors to raise at the end of the row scan. A tombstone that is dated in the future starts to age only when its
+    /// partition's floor covers it (see `undated.rs`).
     floors_wanted: BTreeMap<PartitionId, Ballot>,
     /// Partitions in which this pass can drop nothing: gathering more of their tombstones would crowd out the others.
     waiting: HashSet<PartitionId>,
@@ -153,7 +156,7 @@ pub(super) struct Pass<'a> {
     pub(super) judged: OwnerVerdicts,
 }
 
-/// One pass over a disk.
+/// Runs one pass of garbage collection over a disk.
 pub(crate) async fn collect_disk(
     collector: &Collector,
     memory: &mut GarbageMemory,
@@ -161,6 +164,7 @@ pub(crate) async fn collect_disk(
     layout: &Layout,
 ) -> GarbageReport {
     memory.begin_pass(collector.pace.tombstone_age);
+
     let generations = disk.engine().generations(None, usize::MAX);
     let raised = generations
         .into_iter()
@@ -183,6 +187,7 @@ pub(crate) async fn collect_disk(
         are_buckets_unknown: false,
         judged: OwnerVerdicts::default(),
     };
+
     while pass.step().await {
         ringfort_engine::budget::next_turn().await;
         tokio::time::sleep(collector.pace.pause).await;
@@ -253,8 +258,8 @@ impl Pass<'_> {
         };
     }
 
-    /// Most changes of a bucket's settings raise its generation too, so a suspicious bucket usually still exists. Its objects
-    /// need not be read then.
+    /// Stops reading all rows of a bucket that looked removed, if the bucket still exists. It usually does: removal is
+    /// suspected from a raised generation, and most changes of settings raise that too.
     async fn skip_rest_if_there(&mut self, bucket: BucketId) {
         if self.suspicious.contains(&bucket) {
             self.look_for(bucket).await;
@@ -268,9 +273,11 @@ impl Pass<'_> {
         let Some(rule) = self.layout.rule(row.partition) else {
             return;
         };
+
         let now_ms = self.collector.environment.now_ms();
         let age_ms = self.collector.pace.tombstone_age_ms();
-        // A ballot that is less far ahead is simply waited for.
+        // A ballot far in the future comes from a wrong clock, and says nothing about the row's age. If it is only a little
+        // ahead, simply wait until it is old.
         let far = Timestamp::from_ms(now_ms).plus_ms(age_ms);
         let is_undated = row.ballot.time > far.plus_ms(Clock::REACH_MS + SKEW_MS);
         let cutoff = if is_undated {
@@ -279,6 +286,7 @@ impl Pass<'_> {
             self.cutoff(age_ms)
         };
         let kind = kind_of(&row.key, row.ballot, &row.state, now_ms, cutoff);
+
         let has_turn = has_turn(&rule, self.disk.id(), self.memory.pass);
         match kind {
             Kind::Tombstone { is_old } => {
@@ -311,7 +319,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns whether an undated tombstone is old. If not, it may need a floor above it.
+    /// Returns whether a tombstone that is dated in the future is old enough to drop. Its age counts from when the partition's
+    /// floor was raised to cover it, so this also schedules that raise if necessary.
     fn date_by_floor(&mut self, row: &WalkedRow) -> bool {
         let floors = self.memory.floors.entry(row.partition).or_default();
         let is_old = floors.is_old(row.ballot);
@@ -335,7 +344,7 @@ impl Pass<'_> {
         }
     }
 
-    /// The latest stamp that is older than `age_ms` by every member's clock.
+    /// Returns the latest time that lies at least `age_ms` in the past by every member's clock.
     pub(super) fn cutoff(&self, age_ms: u64) -> Timestamp {
         bound::to_ask_for(self.collector.environment.now_ms(), age_ms, SKEW_MS)
     }
@@ -345,7 +354,8 @@ impl Pass<'_> {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }
 
-    /// Whether the bucket is suspicious, and not listed. One listing spares the reads of all its keys.
+    /// Whether the bucket may have been removed, and the list of buckets does not show otherwise. Listing the buckets once is
+    /// much cheaper than reading all of this bucket's keys from other replicas.
     pub(super) async fn may_be_gone(&mut self, bucket: BucketId) -> bool {
         if !self.is_suspicious(bucket) {
             return false;
@@ -354,13 +364,15 @@ impl Pass<'_> {
         !self.buckets.contains(&bucket)
     }
 
-    /// Whether a bucket of that generation may have been removed. A bucket lost in a recovery also looks removed, but its
-    /// generation belongs to an older era. Its data is kept, because data is never given up automatically.
+    /// Whether a bucket with this generation may have been removed, which would have raised the generation.
+    ///
+    /// Only raises since the last forced recovery (in this era) count. A bucket whose record was lost in that recovery also
+    /// looks removed, but its data must not be deleted automatically.
     fn may_be_removed(&self, generation: Generation) -> bool {
         generation > first_generation(self.layout.era)
     }
 
-    /// Whether the pass's layout still belongs to the cluster's current era.
+    /// Whether no forced recovery has begun a new era since this pass got its layout.
     fn is_of_this_era(&self) -> bool {
         let newest = self.collector.coordinator.layout();
         newest.is_some_and(|newest| newest.era == self.layout.era)
@@ -379,8 +391,8 @@ impl Pass<'_> {
         self.removed.contains(&bucket)
     }
 
-    /// Finds out, unless it is known, whether a bucket exists: it is then in `buckets` or in `removed`. It is in neither if the
-    /// buckets cannot be listed.
+    /// Finds out whether a bucket exists, unless that is known already. Afterwards its id is in `self.buckets` or
+    /// `self.removed`, or in neither if the buckets could not be listed reliably.
     async fn look_for(&mut self, bucket: BucketId) {
         let is_known = self.buckets.contains(&bucket) || self.removed.contains(&bucket);
         if is_known || self.are_buckets_unknown {
@@ -402,7 +414,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Empties a part's register if its upload has ended or its bucket is gone.
+    /// Deletes the row of a multipart part if its upload has ended or its bucket is gone.
     async fn look_at_part(&mut self, row: &WalkedRow, upload: UploadId) {
         let key = RowKey::object(row.key.bucket, row.key.key.clone());
         let is_suspicious = self.is_suspicious(row.key.bucket);
@@ -425,8 +437,10 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// No part is written before the start of its upload is chosen. So an upload that is not open has ended, and it never
-    /// reopens: a linearizable read is enough proof.
+    /// Deletes a part's row unless its upload is still open, and returns whether it deleted anything.
+    ///
+    /// A linearizable read of the key is proof enough. Parts are written only after their upload was created, so an upload that
+    /// is not open has ended, and it never reopens.
     async fn empty_part(
         &self,
         row: &WalkedRow,
@@ -445,7 +459,8 @@ impl Pass<'_> {
         Ok(coordinator.empty_part(bucket, &row.key).await?)
     }
 
-    /// Empties a key if its bucket has been removed: open uploads do not keep a bucket alive.
+    /// Deletes a key's state if its bucket has been removed. Such keys exist because a bucket can be removed while it has open
+    /// uploads.
     async fn empty_orphaned_key(&mut self, row: &WalkedRow) {
         let held = self.disk.generation_of(row.key.bucket);
         if !self.is_removed(row.key.bucket, held).await {
@@ -459,7 +474,8 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Whether, on this disk, a key has an amendment or a removed version that still has its row.
+    /// Whether the rows of a key's older versions lag behind the key's main row on this disk: a version has a change that is
+    /// recorded only in the main row, or was removed but still has its own row.
     fn has_outdated_rows(&self, key: &RowKey) -> bool {
         let is_live = |id| {
             let row = RowKey::object(key.bucket, key.key.row_of(id));
@@ -471,7 +487,8 @@ impl Pass<'_> {
         state.removed_versions().into_iter().any(is_live) || state.overrides().amended().count() > 0
     }
 
-    /// Tidying writes the key's body again, so a key whose rows are up to date waits until it is old.
+    /// Applies the removals and changes of older versions that a key's main row records, and clears those records. That writes
+    /// the key's body again, so if the versions' rows are already up to date, it waits until the main row is old.
     async fn tidy_key(&mut self, row: &WalkedRow, is_old: bool) {
         let held = self.disk.generation_of(row.key.bucket);
         if self.is_suspicious(row.key.bucket) && self.is_removed(row.key.bucket, held).await {
@@ -543,6 +560,7 @@ impl Pass<'_> {
             rule.is_some_and(|rule| has_turn(&rule, disk.id(), memory.chunk_pass))
                 && !memory.is_condemned(chunk)
         };
+
         let examine = CHUNKS_A_STEP.min(self.collector.pace.chunks_at_once);
         match disk.walk_chunks(after, examine, wanted).await {
             Ok(walked) => {

@@ -1,4 +1,4 @@
-//! Finishes what a rewrite has left in a key, because its gateway died or a replica was behind
+//! Cleans up after the rewrite of an object's body, such as encrypting it, if its gateway died or a replica was behind
 //! (docs/internals/design/rewrites.md).
 
 use super::pass::Pass;
@@ -6,7 +6,8 @@ use ringfort_coordinator::ReadError;
 use ringfort_engine::walk::WalkedRow;
 
 impl Pass<'_> {
-    /// Ends abandoned rewrites and releases retired bodies. The scan of the chunks then finds both as orphans.
+    /// Removes a key's references to abandoned rewrites, and to bodies that rewrites have replaced. The chunk scan then deletes
+    /// their chunks as unreferenced.
     pub(super) async fn finish_rewrites(&self, row: &WalkedRow) -> Result<(), ReadError> {
         let (coordinator, pace) = (&self.collector.coordinator, &self.collector.pace);
         let rewrites = self.disk.own_state(&row.key).unwrap_or_default().rewrites();

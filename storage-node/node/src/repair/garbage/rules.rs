@@ -1,4 +1,4 @@
-//! The decisions that a pass makes locally. Pure.
+//! The decisions that garbage collection makes without asking other replicas. No I/O.
 
 use ringfort_coordinator::{Owned, is_untidy};
 use ringfort_ring::ballot::Ballot;
@@ -15,21 +15,21 @@ use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState, PartState};
 pub(super) enum Kind {
     /// The row holds no information, and may be dropped once it is old enough.
     Tombstone {
-        /// Whether it is old enough.
+        /// Whether the tombstone is old enough to be dropped.
         is_old: bool,
     },
-    /// A part, or the chunks that it replaced, of this upload.
+    /// The row belongs to this multipart upload. It holds a part, or the chunks of a part that was replaced.
     Part(UploadId),
     /// A key that still holds information.
     Key,
-    /// A key that still names a removed or amended version.
+    /// A key whose row still records that an older version was removed or changed.
     Untidy {
-        /// Whether it is as old as a tombstone that may be dropped.
+        /// Whether the row has been unchanged for as long as tombstones are kept.
         is_old: bool,
     },
-    /// A key with an open rewrite or a retired body.
+    /// A key whose body is being rewritten, or that still refers to a body that a rewrite has replaced.
     Rewriting,
-    /// Must be left alone: this release cannot decode it.
+    /// A row that this release cannot fully decode, and must therefore leave alone.
     Unknown,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn kind_of(
     match key.part {
         Some(part) => match PartState::decode(state) {
             Ok(state) if state.is_collectable() => Kind::Tombstone { is_old },
-            // Already emptied, but it carries data that only a later release understands.
+            // The part is already deleted, but its row carries data that only a later release understands.
             Ok(state) if state.part.is_none() && state.replaced().is_empty() => Kind::Unknown,
             Ok(_) => Kind::Part(part.upload),
             Err(_) => Kind::Unknown,
@@ -79,9 +79,10 @@ pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
     !rule.is_joint() && u64::try_from(place).is_ok_and(|place| pass % count == place)
 }
 
-/// Whether an owner is too young for its chunks to be judged: an operation that began after the bound may still be in flight. An
-/// upload is judged at any age: none of its chunks is written before its start is chosen, so if it is not open it has ended, and
-/// the chunks that it keeps were decided when it ended.
+/// Whether the write that owns some chunks began at or after `bound`, and so may still be in progress.
+///
+/// A multipart upload is never too young. Its chunks are written only after it was created, so if its key does not list it as
+/// open, it has ended, and the set of chunks to keep is final.
 pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     match owner {
         BodyOwner::Operation(operation) => !bound::is_dead(operation.born, bound, false),
@@ -89,12 +90,12 @@ pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     }
 }
 
-/// Whether a state on this disk refers to the chunk. The state may be stale, so this can justify sparing the chunk, but nothing
-/// else.
+/// Whether a key's state on this disk refers to the chunk. The state may be stale, so `true` is a reason to keep the chunk, but
+/// `false` is no reason to delete it.
 pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
     if let Some(head) = state.head.as_ref().filter(|head| head.owner == owner.owner) {
-        // An operation writes one body with one list, so it refers to every chunk that it wrote. An upload's unused parts have the
-        // same owner, so only the list itself can tell.
+        // A large object's chunk list is stored elsewhere. A single write uses every chunk that it stored, so the list need not
+        // be read. A multipart upload may have unused parts, so only the list could tell.
         let names_all =
             head.body.has_external_list() && matches!(owner.owner, BodyOwner::Operation(_));
         let ids = ids_in_manifests(chunk);
@@ -111,7 +112,8 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
     }
 }
 
-/// Whether an upload's part registers are in use. A hidden upload keeps the pieces of a replica in them.
+/// Whether the rows of an upload's parts are still needed. Besides clients' open uploads, this covers the hidden uploads that
+/// receive an object from another site in pieces.
 pub(super) fn needs_parts(state: &KeyState, upload: UploadId) -> bool {
     state.has_open(upload) || state.rewrites().protects(BodyOwner::Upload(upload))
 }
@@ -125,7 +127,8 @@ pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     }
 }
 
-/// A manifest names a fragment by its chunk's id. The random id of an earlier release may look like a fragment's by chance.
+/// Returns the ids under which an object may refer to a stored piece. Objects refer to a fragment by the id of its whole chunk.
+/// The stored id is included too, because a random id from an earlier release may look like a fragment's by chance.
 fn ids_in_manifests(stored: ChunkId) -> [ChunkId; 2] {
     [stored, ChunkId(chunk_of(stored.0))]
 }
@@ -277,11 +280,13 @@ mod tests {
         let upload = BodyOwner::Upload(UploadId([1; 16]));
         let named =
             |state: &KeyState, owner, n| is_named_here(state, &owned_by(owner), ChunkId([n; 16]));
+
         let by_operation = head(operation(5), chunks.clone());
         assert!(named(&by_operation, operation(5), 1));
         assert!(!named(&by_operation, operation(5), 2));
         assert!(!named(&by_operation, operation(6), 1));
         assert!(named(&head(operation(5), listed.clone()), operation(5), 2));
+
         let by_upload = head(upload, listed);
         assert!(named(&by_upload, upload, 7));
         assert!(!named(&by_upload, upload, 2));

@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! Three nodes of one process with a clock that is moved by hand: what passes remove, and what they leave alone.
+//! Tests what garbage collection removes and keeps, on three nodes in one process whose clock the tests control.
 
 mod buckets;
 mod orphans;
@@ -52,7 +52,7 @@ impl WallClock for HandClock {
     }
 }
 
-/// A cluster of three, and what collects its garbage.
+/// A cluster of three nodes with its garbage collector.
 struct Collected {
     clock: Arc<HandClock>,
     memories: Vec<GarbageMemory>,
@@ -80,7 +80,7 @@ fn pace() -> GarbagePace {
     }
 }
 
-/// Four partitions on all three disks, each of which comes first in turn.
+/// Returns four partitions that are each on all three disks, with the first member rotating.
 fn rotated_rows() -> Vec<Row> {
     let row = |first: u16| {
         let member = |place: u16| Member {
@@ -141,7 +141,7 @@ impl Collected {
         self.clock.0.fetch_add(ms, Ordering::SeqCst);
     }
 
-    /// So many passes of every node, what they found together; what they condemned is carried out.
+    /// Runs `passes` passes on every node, carries out the deletions that they request, and returns the sum of their reports.
     async fn collect(&mut self, passes: usize) -> GarbageReport {
         let mut whole = GarbageReport::default();
         let disks = self.disks();
@@ -154,7 +154,7 @@ impl Collected {
         whole
     }
 
-    /// Lets deletions that are on their way arrive, and carries them out without waiting for readers.
+    /// Waits for the requests to delete chunks to arrive, and carries them out without the grace period for readers.
     async fn delete_due(&self) {
         for _ in 0..50 {
             tokio::task::yield_now().await;
@@ -172,7 +172,8 @@ impl Collected {
         status.map(|it| (it.rows, it.chunks)).collect()
     }
 
-    /// The disks come to hold so many chunks: deletions are sent, and nobody waits for their arrival.
+    /// Waits until the disks hold the `expected` numbers of chunks. This has to poll, because deletions are sent in the
+    /// background.
     async fn comes_to_chunks(&self, expected: [u64; 3]) {
         let chunks = || -> Vec<u64> { self.sizes().into_iter().map(|it| it.1).collect() };
         for _ in 0..1_000 {
@@ -197,7 +198,7 @@ impl Collected {
             body: body.clone(),
             answer: Vec::new(),
         };
-        // Tests keep an operation for its identity, however long they take.
+        // Renew the deadline, because a test may reuse an operation's id long after creating it.
         let operation = OperationContext {
             deadline: self.coordinator().operation(None).deadline,
             ..operation.clone()
@@ -246,7 +247,7 @@ impl Collected {
             .unwrap();
     }
 
-    /// The chunks of a body that is stored, on all replicas, and that nothing names yet.
+    /// Stores the chunks of a body on all replicas, without writing an object that refers to them.
     async fn store(&self, bucket: BucketRef, key: &str, owner: BodyOwner, len: usize) -> BodyList {
         let list = self.store_on_majority(bucket, key, owner, len).await;
         for disk in self.disks() {
@@ -356,7 +357,7 @@ fn with_upload(upload: UploadId) -> KeyState {
     }
 }
 
-/// What the first node's disk holds.
+/// Returns the keys of the rows on the first node's disk.
 fn rows(cluster: &Collected) -> Vec<RowKey> {
     let all = (0..4).map(|partition| (PartitionId(partition), u32::MAX));
     let disk = &cluster.disks()[0];
@@ -394,7 +395,7 @@ async fn space_comes_back() {
         cluster.delete(BUCKET, &format!("k{n}")).await;
     }
     cluster.pass(AGE + Duration::from_secs(2));
-    // The identity writes on the keys of the orphans leave tombstones of their own.
+    // Before it deletes orphaned chunks, the collector writes their keys again. That leaves new tombstones to collect.
     cluster.collect(3).await;
     cluster.pass(AGE + Duration::from_secs(2));
     cluster.collect(3).await;
@@ -403,7 +404,7 @@ async fn space_comes_back() {
     for disk in cluster.disks() {
         while disk.compact(64 << 20).await.unwrap().has_more {}
     }
-    // Of segments of 1 MiB only the one that is being written, and markers of what was removed.
+    // All that may remain is the 1 MiB segment that is being written, and the records of the deletions.
     let empty = written(&cluster);
     assert!(
         empty.iter().all(|bytes| *bytes < 1_200 << 10),

@@ -1,6 +1,7 @@
-//! Drops the old tombstones of one partition: surveys all members, raises the floor once, then drops
-//! (docs/internals/design/garbage.md). `ring` decides what may be dropped ([`collect`]); this module asks it and carries that
-//! out.
+//! Drops the old tombstones of one partition (docs/internals/design/garbage.md). It checks that all members hold them, raises
+//! the members' floors so that no delayed write can bring a key back, and then removes the rows.
+//!
+//! [`collect`] in `ring` decides what may be dropped. This module sends the requests.
 
 use super::pass::Collector;
 use futures_util::future::join_all;
@@ -23,13 +24,14 @@ pub(super) type Tombstones = Vec<(RowKey, Ballot)>;
 pub(super) enum DropOutcome {
     /// This many rows were dropped, on all members.
     Rows(u64),
-    /// Nothing was dropped, or not on all members: one is unreachable or lacks a tombstone, or the layout has changed.
+    /// The drop must be tried again later, because a member is unreachable or lacks a tombstone, or the layout has changed.
+    /// Some members may have dropped the rows already.
     Waits,
-    /// Nothing was dropped: the rows have been rewritten.
+    /// Nothing was dropped, because the keys have been written again.
     Nothing,
 }
 
-/// The members of a partition in one epoch, which every request names.
+/// The members of a partition, and the epoch to send in every request to them.
 struct Members {
     partition: PartitionId,
     epoch: Epoch,
@@ -38,7 +40,7 @@ struct Members {
 }
 
 impl Members {
-    /// `None` while the partition moves.
+    /// Looks up the members in the layout. Returns `None` while the partition is moving.
     fn of(layout: &Layout, partition: PartitionId) -> Option<Self> {
         let (row, rule) = (layout.row(partition)?, layout.rule(partition)?);
         if rule.is_joint() {
@@ -67,6 +69,7 @@ pub(super) async fn collect_partition(
     let Some(members) = Members::of(layout, partition) else {
         return DropOutcome::Waits;
     };
+
     let asked = members.nodes.iter().map(|(member, node)| async {
         let held = survey(collector, &members, *member, *node, rows).await?;
         Some((*member, held))
@@ -75,6 +78,7 @@ pub(super) async fn collect_partition(
     if answers.len() < members.nodes.len() {
         return DropOutcome::Waits;
     }
+
     let (floor, rows) = match collect::judge(&members.rule, rows, &answers) {
         Verdict::Collect { floor, rows } => (floor, rows),
         Verdict::Behind => return DropOutcome::Waits,
@@ -83,6 +87,7 @@ pub(super) async fn collect_partition(
     if !raise_on_all(collector, &members, floor).await {
         return DropOutcome::Waits;
     }
+
     // Drop on all members at once: the less time the replicas differ, the less a sweep finds to repair. If one misses the drop,
     // the sweep rewrites the tombstone on all, and a later pass drops it again.
     let dropped = members
@@ -96,7 +101,8 @@ pub(super) async fn collect_partition(
     }
 }
 
-/// Raises a partition's floor without dropping anything. Returns whether all members have done so.
+/// Raises a partition's floor, the ballot up to which it refuses writes, without dropping any row. Returns whether all members
+/// have raised it.
 pub(super) async fn raise_floor(
     collector: &Collector,
     layout: &Layout,
@@ -106,7 +112,7 @@ pub(super) async fn raise_floor(
     let Some(members) = Members::of(layout, partition) else {
         return false;
     };
-    // While a member is away, each pass would raise the others' floors in vain.
+    // Check first that all members are reachable. While one is down, each pass would raise the others' floors in vain.
     for (_, node) in &members.nodes {
         if collector.ask(*node, PingRequest {}).await.is_err() {
             return false;

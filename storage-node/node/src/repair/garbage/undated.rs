@@ -1,24 +1,26 @@
 //! The age of tombstones whose ballots are far ahead of the clock (docs/internals/design/clocks.md). Pure.
 //!
-//! After a start with a wrong date, all later ballots lie beyond that date and say nothing about age. The floor dates them
-//! instead: once it is raised on all members, every new write is above it, so whatever is at or below it is at least as old as
-//! the raise. That time is measured by the monotonic clock, and starts over after a restart.
+//! After a start with a date in the future, all later ballots lie beyond that date, and say nothing about a row's age. The
+//! collector then raises the partition's floor on all members, which forces every new write to use a higher ballot. So a
+//! tombstone at or below the floor is at least as old as that raise. The time since the raise is measured by the monotonic
+//! clock, and starts over after a restart.
 
 use ringfort_ring::ballot::Ballot;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The floors that a collector has raised above the undated tombstones of one partition.
+/// The floors that were raised in one partition to measure the age of tombstones that are dated in the future. A tombstone at
+/// or below a floor was written before that floor was raised.
 #[derive(Debug, Default)]
 pub(super) struct RaisedFloors {
-    /// Tombstones at or below this are old.
+    /// Tombstones at or below this ballot are old enough to be dropped.
     old: Ballot,
-    /// A higher floor, and when it was raised.
+    /// A higher floor that is not old enough yet, and when it was raised.
     young: Option<(Ballot, Instant)>,
 }
 
 impl RaisedFloors {
-    /// Lets the young floor become old, if it has reached `age`.
+    /// Moves the floor in `young` to `old` if it was raised at least `age` ago.
     pub(super) fn advance(&mut self, now: Instant, age: Duration) {
         if let Some((floor, _)) = self.young.take_if(|(_, at)| now.duration_since(*at) >= age) {
             self.old = floor;
@@ -29,7 +31,8 @@ impl RaisedFloors {
         tombstone <= self.old
     }
 
-    /// One floor ages at a time, because each raise makes the writes in flight start over.
+    /// Whether the last floor has become old, so that another may be raised. Raises are kept rare, because each makes the
+    /// writes in progress start over.
     pub(super) fn may_raise(&self) -> bool {
         self.young.is_none()
     }

@@ -1,8 +1,9 @@
-//! What a member adopts from the old members before it counts: the highest floor, birth bound and generations of a majority of
-//! them, in the epoch of the move. A member that does not vote yet also adopts their promises, and then votes.
+//! Takes over ("adopts") the limits by which a partition's old members refuse outdated writes: the floor, the birth bound and
+//! the buckets' generations. A member takes the highest values from a majority of the old members, in the epoch of the move. A
+//! new member also takes over their promises, and only then votes.
 //!
-//! Members that stay do this too. They may have been down when a majority of the old set raised a value, and if the two sets
-//! differ in size, they may form a majority of the new set that includes none of that majority.
+//! Members that stay through the move adopt too, because they may have been down when a limit was raised. If the number of
+//! replicas changes, such members alone could form a majority of the new set, and the limit would be lost.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, Learning};
@@ -15,8 +16,8 @@ use ringfort_types::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far a healthy disk's promises and floors can be ahead of this node's clock, in milliseconds: a horizon, the skew between
-/// two clocks, and an ample margin.
+/// How far ahead of this node's clock a healthy disk's promises and floors can be, in milliseconds. This allows for the second
+/// that a disk promises in advance, for clock skew, and for an ample margin.
 const SANE_AHEAD_MS: u64 = 10_000;
 
 /// What the old members of a batch's partitions reported.
@@ -26,8 +27,10 @@ struct OldMemberReports {
 }
 
 impl Joiner {
-    /// Adopts for partitions in which the disk does not vote yet. Rows left from an earlier membership are deleted first, but only
-    /// once a majority of the old members has answered: otherwise they may be the last copy, which a recovery can use.
+    /// Takes over the old members' limits for the batch's partitions, and lets the disk vote in them.
+    ///
+    /// Rows left from an earlier membership are deleted first, but only once a majority of the old members has answered.
+    /// Otherwise they may be the last copy, which a forced recovery can use.
     pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
         let all: Vec<_> = batch.under_way().map(|one| one.partition).collect();
         let heard = self.ask_old_members(batch, true).await;
@@ -50,16 +53,17 @@ impl Joiner {
         }
     }
 
-    /// Adopts for partitions of a batch in which the disk has voted since before the move.
+    /// Takes over the old members' limits in the partitions of which the disk was already a member before the move. It may have
+    /// been down when they were raised.
     pub(super) async fn adopt_as_stayer(&self, layout: &Layout, batch: &mut Batch<'_>) {
-        // A member that joined in the epoch of the move has already adopted in it.
+        // A member that joined with this move has already taken over the limits, when it began to vote.
         let stays = |one: &&Learning| one.own.joined < one.epoch;
         let staying: Vec<Learning> = batch.under_way().filter(stays).cloned().collect();
         if staying.is_empty() {
             return;
         }
         let mut of_them = Batch::new(layout, batch.disk, staying, batch.limiter);
-        // Their promises are not needed: a promise binds only in the epoch in which it was made.
+        // The old members' promises are not needed here, because a promise binds only in the epoch in which it was made.
         let heard = self.ask_old_members(&mut of_them, false).await;
         let done = batch.disk.adopt_facts(&heard.adoptions, &heard.generations);
         if let Err(error) = done.await {
@@ -77,12 +81,12 @@ impl Joiner {
         Timestamp::from_ms(now_ms).plus_ms(SANE_AHEAD_MS)
     }
 
-    /// Asks the old members of a batch, and fails the partitions in which no majority answers. With `promises`, the floors also
-    /// cover whatever the old members may have promised.
+    /// Asks the old members of a batch for their limits, and fails the partitions in which no majority answers. If `promises`
+    /// is set, the returned floors also cover every ballot that the old members may have promised.
     ///
-    /// A disk whose clock was once far ahead has promised far ahead, and a member that adopts that refuses normal ballots until
-    /// then. So such a disk counts only if the others are not a majority. Writes then move past its promise, as they do on the
-    /// old members.
+    /// A disk whose clock was once wrong may have promised ballots far in the future. A member that took this over would refuse
+    /// normal ballots until that time. So such an answer is used only if it is needed for a majority. Writers then choose
+    /// ballots above that promise, as they already do for the old members.
     async fn ask_old_members(&self, batch: &mut Batch<'_>, promises: bool) -> OldMemberReports {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();
@@ -95,6 +99,7 @@ impl Joiner {
             let Some(reply) = self.facts_of(source.node, &asked).await else {
                 continue;
             };
+
             for (bucket, generation) in reply.generations {
                 let held = generations.entry(bucket).or_default();
                 *held = (*held).max(generation);
@@ -109,6 +114,7 @@ impl Joiner {
                 }
             }
         }
+
         said.sort_unstable();
         let latest = self.latest_sane();
         let mut answered = BTreeSet::new();
@@ -122,6 +128,7 @@ impl Joiner {
             adoption.floor = adoption.floor.max(floor);
             adoption.bound = adoption.bound.max(bound);
         }
+
         batch.require_majority(&answered, "reported the state to adopt");
         let adoptions = learning.into_iter().filter_map(|one| {
             let adoption = *adoptions.get(&one.partition)?;
@@ -133,7 +140,8 @@ impl Joiner {
         }
     }
 
-    /// One disk's facts, with the generations of all buckets; `None` if any page fails.
+    /// Fetches one disk's limits for the `asked` partitions, and the generations of all buckets, which may take several pages.
+    /// Returns `None` if any request fails.
     pub(super) async fn facts_of(
         &self,
         node: NodeId,
@@ -144,7 +152,7 @@ impl Joiner {
             after,
         };
         let (mut reply, _) = self.ask(node, request(None)).await.ok()?;
-        // The first answer establishes the disk's epochs. Every later page reflects what it has held since then.
+        // Only the first reply needs to confirm the epochs. Generations never fall, so the later pages are at least as recent.
         while reply.has_more {
             let last = reply.generations.last().map(|(bucket, _)| *bucket);
             let (mut more, _) = self.ask(node, request(last)).await.ok()?;

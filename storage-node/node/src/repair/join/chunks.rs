@@ -1,5 +1,5 @@
-//! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A writer
-//! that has stored a chunk on a majority of the old members may still refer to it in a later Accept.
+//! Copies the chunks of a batch of partitions. A majority of the old members must list their chunks, and every chunk that any
+//! of them lists is copied. That includes chunks that no object refers to yet, because their writer may be about to commit.
 
 use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Batch, Joiner, PIECE, Source, is_silence};
@@ -12,16 +12,17 @@ use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, RecordName, Sca
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What a chunk takes of a window. It is held twice while the window is built, and names its owner's key.
+/// The estimated memory for one chunk that waits to be copied. Its entry includes an object key, and exists twice while the
+/// window is built.
 const LISTED_BYTES: usize = 1024;
 const NO_ROOM: &str = "this disk has no space for its chunks";
 
 /// The result of fetching one chunk from one holder.
 enum FetchOutcome {
     Copied(usize),
-    /// It has been deleted in the meantime.
+    /// The chunk has been deleted since it was listed.
     Gone,
-    /// The holder cannot read it.
+    /// The holder's copy of the chunk is damaged.
     Rotten,
     Silent,
     Failed(String),
@@ -32,7 +33,7 @@ struct ChunkToCopy {
     chunk: ChunkRef,
     owner: ChunkOwner,
     partition: PartitionId,
-    /// The holders that have listed it, and have neither deleted it nor found it damaged since.
+    /// The disks that have listed the chunk, and have neither deleted it nor found it damaged since.
     holders: Vec<DiskId>,
     is_damaged: bool,
     why: Option<String>,
@@ -44,11 +45,11 @@ impl Wanted for ChunkToCopy {
     }
 }
 
-/// A pass over one old member's chunks.
+/// The position of a scan of one old member's chunks.
 struct Cursor {
     disk: DiskId,
     after: Option<ChunkId>,
-    /// The partitions that it has answered for on every page.
+    /// The partitions that this member has not refused on any page so far.
     shown: BTreeSet<PartitionId>,
 }
 
@@ -61,6 +62,7 @@ impl Joiner {
             let (after, shown) = (None, source.of.keys().copied().collect());
             cursors.push(Cursor { disk, after, shown });
         }
+
         while !cursors.is_empty() {
             let mut window = self.list_window(batch, &mut cursors, &mut answered).await;
             let (shared, is_copying) = (&*batch, &AtomicBool::new(true));
@@ -68,34 +70,39 @@ impl Joiner {
             let own = (shared.disk.id(), shared.limiter);
             left.extend(self.transfer(own, &mut window, copy).await);
         }
+
         for lacking in left {
             let (chunk, is_nowhere) = (lacking.chunk.id, lacking.holders.is_empty());
-            // It has been deleted, or another holder has listed it in a later window.
+            // The chunk has been deleted, or was copied from another holder that listed it later.
             if (is_nowhere && !lacking.is_damaged) || batch.disk.has_chunk(chunk) {
                 continue;
             }
+
             // Every holder has answered, and those that have the chunk cannot read it. There is nothing to copy, and waiting
             // would block the partition forever. A reader that still needs the chunk is told that it is damaged.
             if is_nowhere && batch.all_heard(lacking.partition, &answered) {
                 tracing::error!(%chunk, partition = %lacking.partition, "no replica can read a chunk; it is not copied");
-                // The queue reports it, if an object needs it.
+                // Queue the chunk for repair, which reports it as lost if an object needs it.
                 batch.disk.note_rotten_chunk(chunk);
                 continue;
             }
             let why = lacking.why.as_deref().unwrap_or("no holder can deliver it");
             batch.fail(lacking.partition, format!("chunk {chunk}: {why}"));
         }
+
         batch.require_majority(&answered, "listed all of its chunks");
     }
 
-    /// Lists chunks on all holders at once, until a window is full. Removes the cursors that end or fail.
+    /// Scans all source disks at once for chunks that this disk lacks, until the list reaches its memory limit. Removes the
+    /// cursors that end or fail.
     async fn list_window(
         &self,
         batch: &mut Batch<'_>,
         cursors: &mut Vec<Cursor>,
         answered: &mut BTreeSet<(PartitionId, DiskId)>,
     ) -> Window<ChunkToCopy> {
-        // By digest too, so that one holder's wrong description does not condemn the others' copies.
+        // The key includes the digest. Otherwise a wrong digest from one holder would make the others' good copies fail
+        // verification.
         let mut listed: BTreeMap<(ChunkId, [u8; 32]), ChunkToCopy> = BTreeMap::new();
         while !cursors.is_empty() && listed.len() * LISTED_BYTES < self.window_bytes {
             let mut pages = Vec::new();
@@ -103,13 +110,14 @@ impl Joiner {
                 pages.push(self.list_page(batch, cursor));
             }
             let pages = join_all(pages).await;
+
             for (cursor, chunks) in pages.into_iter().flatten() {
                 for (chunk, owner) in chunks {
                     let partition = batch.disk.partition_of_chunk(chunk.id);
                     let lacks = partition.filter(|_| !batch.disk.has_chunk(chunk.id));
                     let Some(partition) = lacks else { continue };
                     if !batch.disk.has_room_for_copies() {
-                        // Fail at once, so that its other chunks need not be listed.
+                        // Fail the partition at once, so that its other chunks need not be listed.
                         batch.fail(partition, NO_ROOM);
                         continue;
                     }
@@ -130,6 +138,7 @@ impl Joiner {
                 }
             }
         }
+
         let mut window = Window::new();
         for one in listed.into_values() {
             let holders = batch.holders(&one.holders);
@@ -160,7 +169,8 @@ impl Joiner {
         Some((cursor, reply.chunks))
     }
 
-    /// Copies a stretch of one chunk. Returns it if the holder has not delivered, and whether the holder has stopped answering.
+    /// Copies the single chunk in `stretch` from a holder. Returns the stretch, which still contains the chunk if the copy
+    /// failed, and whether the holder has stopped answering.
     async fn copy_chunk(
         &self,
         batch: &Batch<'_>,
@@ -168,12 +178,14 @@ impl Joiner {
         (holder, _): Holder,
         mut stretch: Stretch<ChunkToCopy>,
     ) -> (Stretch<ChunkToCopy>, bool) {
-        // The queue of missing chunks may have been quicker.
+        // The job that fetches missing chunks may have stored this one already.
         stretch.retain(|(_, one)| !batch.disk.has_chunk(one.chunk.id));
         let Some((_, one)) = stretch.front_mut() else {
             return (stretch, false);
         };
-        // Waiting first spaces the copies. But a run of failures must end quickly, or the move would look stalled.
+
+        // Wait for the rate limiter before the fetch, which spreads the copies evenly. After a failure, wait only once a fetch
+        // has succeeded: a long series of failures must pass quickly, or the move would look stalled.
         let waits_first = is_copying.load(Ordering::Relaxed);
         if waits_first {
             batch.limiter.take(one.chunk.len as usize).await;
@@ -182,6 +194,7 @@ impl Joiner {
         let is_copied = matches!(fetched, FetchOutcome::Copied(_));
         is_copying.store(is_copied, Ordering::Relaxed);
         one.is_damaged |= matches!(fetched, FetchOutcome::Rotten);
+
         match fetched {
             FetchOutcome::Copied(bytes) => {
                 {
@@ -210,6 +223,7 @@ impl Joiner {
         if !batch.disk.has_room_for_copies() {
             return FetchOutcome::Failed(NO_ROOM.to_owned());
         }
+
         let request = FetchChunkRequest {
             to: *to,
             partition,
@@ -230,6 +244,7 @@ impl Joiner {
             Err(error) if is_silence(&error) => return FetchOutcome::Silent,
             Err(error) => return FetchOutcome::Failed(error.to_string()),
         };
+
         let bytes = data.len();
         match batch
             .disk

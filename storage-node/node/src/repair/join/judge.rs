@@ -1,5 +1,5 @@
-//! Whether a row may be copied: only what a majority of the old members durably holds, with nothing above it
-//! (docs/internals/design/moves.md). Pure.
+//! Decides whether a new member may copy a row: a majority of the old members must hold it at the same ballot, and none may
+//! report a higher one (docs/internals/design/moves.md). No I/O.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::majority;
@@ -7,15 +7,16 @@ use ringfort_ring::quorum::majority;
 /// The verdict on one row, from the old members' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RowVerdict {
-    /// Chosen at this ballot: copy it from one of those that hold it.
+    /// A majority holds the row at this ballot, so it can be copied from any member of that majority.
     Chosen(Ballot),
-    /// No majority agrees on the highest ballot: an identity round decides first.
+    /// No majority holds the highest ballot. The row has to be repaired first, so that the replicas agree on its value.
     Open,
     /// Fewer than a majority have answered.
     TooFew,
 }
 
-/// Judges one row by the ballots that old members durably hold; zero stands for "nothing".
+/// Decides whether a row can be copied. `answers` has the row's ballot on each old member that answered, or zero if that member
+/// lacks the row.
 pub(super) fn judge(
     old_members: usize,
     answers: impl Iterator<Item = Ballot> + Clone,
@@ -48,7 +49,7 @@ mod tests {
         assert_eq!(judged(&[5, 5, 5]), RowVerdict::Chosen(at(5)));
         assert_eq!(judged(&[5, 5, 4]), RowVerdict::Chosen(at(5)));
         assert_eq!(judged(&[5, 5]), RowVerdict::Chosen(at(5)));
-        // A minority's write above it may be chosen by a majority that did not answer in full.
+        // A higher ballot on a minority may still become the agreed value.
         assert_eq!(judged(&[5, 5, 6]), RowVerdict::Open);
         assert_eq!(judged(&[5, 0]), RowVerdict::Open);
         assert_eq!(judged(&[4, 5, 6]), RowVerdict::Open);

@@ -1,7 +1,8 @@
 //! Lets the disk vote in every partition that it has newly joined, both before and while a batch is copied.
 //!
-//! Until a new member votes, its partition cannot tolerate a fault, and a batch may take hours while newer layouts give the disk
-//! more partitions. [`Leaver`](crate::repair::Leaver) must not run concurrently with this: it would delete what is accepted here.
+//! Until a new member votes, its partition cannot tolerate a fault. Copying a batch may take hours, so partitions that the disk
+//! gains meanwhile must not wait for it. [`Leaver`](crate::repair::Leaver) must not run concurrently, because it would delete
+//! the writes that the disk accepts in those partitions.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, DiskReplica};
@@ -19,8 +20,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Joiner {
-    /// Activates every new membership, and returns whether none is left. Skips partitions that are being copied: a copy in flight
-    /// would land after the wipe that a new identity starts with.
+    /// Lets the disk vote in each partition that it has newly joined, and returns whether that succeeded for all. Skips the
+    /// partitions in `copying`: a new membership starts by deleting the partition's rows, and a running copy could add outdated
+    /// rows afterwards.
     ///
     /// # Errors
     /// If the engine fails while starting partitions of a pool, or those that a recovery gave this disk.
@@ -37,14 +39,18 @@ impl Joiner {
                 "starting partitions from the data left on this disk: a recovery found no other copy"
             );
         }
+
         let mut new = disk.learning(layout);
         new.retain(|one| !copying.contains(&one.partition) && disk.must_adopt(one));
-        // Adopting discards a partition's rows, and a recovered member that has yet to begin may hold their last copy.
+        // Skip the partitions that a forced recovery gave this disk, where it is an old member itself. Joining would delete its
+        // rows, which may be the last copy.
         new.retain(|one| !one.old.contains(&one.own));
-        // A pool's partition has no registers, so there is nothing to adopt.
+
+        // An erasure-coded partition holds only chunks, so there are no limits on row writes to take over.
         let coded = new.extract_if(.., |one| layout.code_of(one.partition).is_some());
         let coded: Vec<_> = coded.map(|one| (one, Adoption::default())).collect();
         disk.adopt_as_new(&coded, &[]).await?;
+
         let mut is_done = true;
         for some in new.chunks(SyncFactsRequest::MAX) {
             let mut batch = Batch::new(layout, disk, some.to_vec(), &self.repair);
@@ -60,8 +66,8 @@ impl Joiner {
         Ok(is_done)
     }
 
-    /// Activates new memberships as layouts assign them, until the copy has finished. A step in progress is always completed:
-    /// nothing would open the membership of an identity that is already durable.
+    /// Keeps letting the disk vote in the partitions that new layouts assign to it, until `copied` fires. A running activation
+    /// is never cancelled: if it had already recorded the join, nothing would let the disk vote afterwards.
     pub(super) async fn activate_memberships_meanwhile(
         &self,
         disk: &DiskReplica,
@@ -76,6 +82,7 @@ impl Joiner {
                 Ok(()) = adoptions.changed() => pause = PAUSE_MIN,
                 () = tokio::time::sleep(pause) => {}
             }
+
             let Some(layout) = self.layouts.borrow().clone() else {
                 continue;
             };

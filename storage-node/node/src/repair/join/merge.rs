@@ -1,5 +1,5 @@
-//! Merges all copies of a restored partition into a member, before it votes (docs/internals/design/restores.md). Every step may
-//! be repeated, and the identity is adopted last.
+//! After a restore from backups of different ages, gives a member the union of all copies of its partitions
+//! (docs/internals/design/restores.md). The member starts voting only at the end, and every step may be repeated.
 
 mod rows;
 
@@ -36,18 +36,18 @@ struct Merge<'a> {
     partitions: BTreeMap<PartitionId, Learning>,
 }
 
-/// What all disks hold of these partitions.
+/// What all disks hold of the partitions that are being merged.
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
-    /// The leaves of rows, and of chunks, in which a copy differs from this disk.
+    /// For each copy of a partition, the leaves in which it differs from this disk: one bit mask for rows, and one for chunks.
     differing: BTreeMap<(PartitionId, DiskId), (u32, u32)>,
     adoptions: BTreeMap<PartitionId, Adoption>,
     generations: BTreeSet<(BucketId, Generation)>,
 }
 
 impl Joiner {
-    /// Merges what the disk has yet to merge. Returns whether nothing is left.
+    /// Merges the restored backups of each partition in which the disk is waiting for that. Returns whether all are merged now.
     pub(crate) async fn merge(&self, disk: &DiskReplica, layout: &Layout) -> bool {
         let learning = |&(partition, own): &(PartitionId, Replica)| {
             let row = layout.row(partition)?;
@@ -60,6 +60,7 @@ impl Joiner {
             };
             learning.old.contains(&own).then_some((partition, learning))
         };
+
         for some in disk.unmerged().chunks(DigestsRequest::MAX) {
             let partitions = some.iter().filter_map(learning).collect();
             let merge = Merge {
@@ -73,13 +74,15 @@ impl Joiner {
                 report::error(error);
             }
         }
+
         disk.unmerged().is_empty()
     }
 
-    /// Whether a member may still need the rows of a disk that has left the partition.
+    /// Whether a member of the partition may not have merged the restored backups yet. Until all have, former members must keep
+    /// their rows.
     pub(crate) async fn awaits_merge(&self, layout: &Layout, partition: PartitionId) -> bool {
         let members = layout.rule(partition).map(|rule| rule.members());
-        // A later member has copied from a majority that had merged.
+        // If any member has joined since the restore, it copied from a majority that had merged, so there is no need to wait.
         let members = members.filter(|all| all.iter().all(|it| merges(it.joined)));
         for Replica { disk, joined } in members.unwrap_or_default() {
             if let Some(node) = layout.node_of(disk) {
@@ -98,7 +101,8 @@ impl Merge<'_> {
     async fn run(&self) -> MergeResult<()> {
         let mut survey = self.survey().await?;
         self.merge_rows(&survey).await?;
-        // Another member may have set a key aside meanwhile, in a leaf that did not differ.
+        // Merge the system partition again. Meanwhile, another member may have moved a possibly deleted credential to a new
+        // key, in a leaf that the first survey found equal.
         let system = partition_of_shard([0; 16], Shard(0), self.layout.standard_partitions());
         let mut again = self.survey().await?;
         again.copies.retain(|partition, _| *partition == system);
@@ -111,7 +115,8 @@ impl Merge<'_> {
         Ok(self.disk.adopt_as_new(&adoptions, &generations).await?)
     }
 
-    /// Every disk must answer, unless it is out. Even then it is read if it was restored: it may have failed after its copy.
+    /// Asks all disks what they hold of the partitions, and fails if one does not answer. A disk that is out need not answer.
+    /// It is still used if it was restored, because it may have failed only after its backup was made.
     async fn survey(&self) -> MergeResult<Survey> {
         let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
@@ -127,28 +132,34 @@ impl Merge<'_> {
                 continue;
             }
             let (mut reply, _) = answer?;
+
             let replicas = Vec::from_iter(ids.iter().map(|id| (any(disk), *id, ANY_EPOCH)));
             let facts = self.joiner.facts_of(node.id, &replicas).await;
             let facts = facts.ok_or_else(|| format!("{} does not answer", node.name))?;
             let (sums, _) = self.ask(disk, DigestsRequest { replicas }).await?;
             survey.generations.extend(facts.generations);
+
             let all = facts.facts.into_iter().zip(sums.digests);
             for ((&id, joined), (held, sums)) in ids.iter().zip(reply.joined).zip(all) {
                 let ((floor, bound), sums) = held.zip(sums).ok_or("a disk hides its copy")?;
                 if joined.0 == 0 && sums.rows.is_empty() && sums.chunks.is_empty() {
                     continue;
                 }
+
                 let highest = survey.adoptions.entry(id).or_default();
                 highest.floor = highest.floor.max(floor).max(Ballot::last_at(facts.horizon));
                 highest.bound = highest.bound.max(bound);
+
                 let (own, past) = (self.disk.engine().digest(id), reply.mark.rows.remove(&id));
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
-                // Only a full member's lack of a row means anything.
+                // A row that a copy lacks may have been deleted, but only if that disk was a full member (it has a `past`). For
+                // other disks, ignore the leaves that they have empty.
                 let rows =
                     own.rows.differing(&rows) & past.as_ref().map_or(rows.occupied(), |_| !0);
                 let chunks = own.chunks.differing(&chunks) & chunks.occupied();
                 survey.differing.insert((id, disk), (rows, chunks));
+
                 let copy = PartitionCopy {
                     disk,
                     joined,
@@ -158,6 +169,7 @@ impl Merge<'_> {
                 survey.copies.entry(id).or_default().push(copy);
             }
         }
+
         for (id, copies) in &mut survey.copies {
             if self.layout.pool_of(*id).is_none() {
                 choose_copies(&self.partitions[id].old, copies);
@@ -166,16 +178,18 @@ impl Merge<'_> {
         Ok(survey)
     }
 
-    /// A member of a pool takes the pieces of its slot, and whole copies. Sweeps decode the rest.
+    /// Copies the chunks that this disk lacks from the other copies. In an erasure-coded partition, it takes only its own
+    /// fragments and whole copies. Sweeps later rebuild the fragments that are still missing.
     async fn merge_chunks(&self, survey: &Survey) -> MergeResult<()> {
         let scans = survey.scans(|id, copy| {
             let slots = PoolSlot::of(self.layout, id, copy.disk).zip(copy.past.as_ref());
             match slots.and_then(|(slot, past)| past.holders.get(usize::from(slot.index))) {
-                // It has kept its slot, so readers find its pieces.
+                // That disk has the same slot as in its backup, so its pieces are already where readers look for them.
                 Some(holder) if *holder == copy.disk => 0,
                 _ => survey.differing[&(id, copy.disk)].1,
             }
         });
+
         for (disk, wanted) in scans {
             let mut next = Some(None);
             while let Some(after) = next {
@@ -203,12 +217,15 @@ impl Merge<'_> {
         let Some((to, node)) = to.zip(self.layout.node_of(from)) else {
             return Ok(());
         };
+
         let slot = PoolSlot::of(self.layout, to.partition, disk.id()).zip(PieceId::parse(id.0));
         let belongs = slot.is_none_or(|(own, it)| own.is_home_of(it) || it.piece() == Piece::Whole);
-        // A full disk must not keep the partition closed. The holder keeps the chunk until the members have it.
+        // Skip the chunk if this disk is full, so that the partition can still open. The source disk keeps the chunk until the
+        // members have it.
         if !belongs || disk.has_chunk(id) || !disk.has_room_for_copies() {
             return Ok(());
         }
+
         let request = FetchChunkRequest {
             to: any(from),
             partition: to.partition,
@@ -222,7 +239,7 @@ impl Merge<'_> {
                 let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
                 kept.await.unwrap_or_else(report::error);
             }
-            // The verification reports it, if no other copy has it.
+            // Skip an unreadable chunk. If no other copy has it, the verification that follows a restore reports the loss.
             Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => report::error(why),
             answer => drop(answer?),
         }
@@ -237,7 +254,7 @@ impl Merge<'_> {
 }
 
 impl Survey {
-    /// What to scan on each disk, given the leaves to scan in each copy.
+    /// Groups the scans by disk. `leaves` returns the bit mask of the leaves to scan in one copy of a partition.
     fn scans(
         &self,
         leaves: impl Fn(PartitionId, &PartitionCopy) -> u32,

@@ -1,8 +1,9 @@
-//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md): adopt, then
-//! rows, then chunks, then "synced". Each step is durable, and the copy restarts after a crash.
+//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md). The disk
+//! takes over the old members' limits on writes, copies the rows, copies the chunks, and records that it is synced. Each step
+//! is durable, and the copy restarts after a crash.
 //!
-//! Works on a bounded batch of partitions at a time, with one pass over the old members' rows per batch. If no majority of a
-//! partition's old members answers, it is left for the next round; its contents are never guessed.
+//! Partitions are copied in batches, with one scan of the old members per batch. If no majority of a partition's old members
+//! answers, that partition is tried again later.
 
 mod adopt;
 mod chunks;
@@ -40,23 +41,25 @@ use window::Holder;
 const DEADLINE: Duration = Duration::from_secs(20);
 /// How long to wait before each further attempt at a request.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
-/// After this many passes that scanned and finished nothing, a disk's scans no longer count as progress.
+/// After this many passes in a row that scanned but completed no partition, a disk's scans no longer count as progress.
 const FRUITLESS_PASSES_MAX: u32 = 3;
-/// Partitions copied in one pass. Each pass crosses the holders' logs, so it takes as many as one request can name.
+/// The maximum number of partitions copied in one pass. Each pass reads across the source disks' whole logs, so it covers as
+/// many partitions as fit in one request.
 const BATCH: usize = SyncFactsRequest::MAX;
 /// Rows or chunks listed in one answer.
 const PIECE: u16 = 1_000;
-/// One such answer disturbs clients about as much as copying this many bytes.
+/// What the rate limiter charges for one page of a scan, which slows clients about as much as copying this many bytes.
 const LISTING_COST_BYTES: u64 = 512 << 10;
 
-/// How much may be copied.
+/// The limits on bandwidth and memory for copying partitions to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinPace {
-    /// Bytes per second that a node copies to rebuild replicas. By default, that follows its disks.
+    /// Bytes per second that a node copies to rebuild lost replicas. The default depends on the number and kind of its disks.
     pub repair_bytes_per_s: Option<u64>,
-    /// Bytes per second that it copies only to rebalance.
+    /// Bytes per second that a node copies for moves that only rebalance the cluster.
     pub balance_bytes_per_s: Option<u64>,
-    /// The memory for one disk's window, at about 4,000 rows per MiB. The larger its share of a log, the shorter the gaps between reads.
+    /// The memory that one disk may use to sort the records that it will copy by their position on the source disks. One MiB
+    /// holds about 4,000 rows. More memory means shorter seeks between reads.
     pub window_bytes: usize,
 }
 
@@ -70,7 +73,7 @@ impl Default for JoinPace {
     }
 }
 
-/// What a node's new members have copied since it started.
+/// How much a node's disks have copied for new partitions since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JoinTotals {
     /// Partitions that have been copied completely.
@@ -79,13 +82,13 @@ pub struct JoinTotals {
     pub rows: u64,
     /// Chunks copied.
     pub chunks: u64,
-    /// Bytes of both.
+    /// Bytes of the copied rows and chunks.
     pub bytes: u64,
-    /// Rows that no majority agreed on, and that were settled.
+    /// Rows on which the old members disagreed, so that they were repaired instead of copied.
     pub settled: u64,
-    /// What all its members have repaired in pools.
+    /// What the node's disks have repaired in erasure-coded partitions, whether or not they were new members.
     pub pools: RebuildTotals,
-    /// Steps that copy nothing themselves, such as the pages of a long scan.
+    /// Units of progress that copy no data, such as the pages of a long scan.
     pub steps: u64,
 }
 
@@ -100,7 +103,7 @@ pub(crate) enum BatchOutcome {
     Stuck,
 }
 
-/// Everything that joining needs.
+/// Copies partitions to a node's disks. All disks share its connections and rate limits.
 pub(crate) struct Joiner {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -108,13 +111,13 @@ pub(crate) struct Joiner {
     pub(crate) balance: RateLimiter,
     pub(crate) window_bytes: usize,
     pub(crate) totals: Arc<Mutex<JoinTotals>>,
-    /// By disk, since it last finished a partition.
+    /// For each disk, how many passes have scanned in vain since it last completed a partition.
     pub(crate) fruitless_passes: Mutex<BTreeMap<DiskId, u32>>,
     /// Delivers newer layouts while a batch is being copied.
     pub(crate) layouts: watch::Receiver<Option<Arc<Layout>>>,
 }
 
-/// A disk that holds some of a batch's partitions, and its identity in each.
+/// A disk to copy from: its node, and which replica it is in each of the batch's partitions that it holds.
 struct Source {
     node: NodeId,
     of: BTreeMap<PartitionId, Replica>,
@@ -125,7 +128,8 @@ struct Batch<'a> {
     disk: &'a DiskReplica,
     learning: BTreeMap<PartitionId, Learning>,
     sources: BTreeMap<DiskId, Source>,
-    /// Disks that are out: their data is not waited for. One that returns hands over whatever only it has.
+    /// Source disks that the cluster has given up, so the copy does not wait for them. If such a disk returns, it hands over
+    /// the chunks that only it has.
     lost: BTreeSet<DiskId>,
     limiter: &'a RateLimiter,
     /// Partitions left for the next round, each with its first error.
@@ -133,8 +137,8 @@ struct Batch<'a> {
 }
 
 impl Joiner {
-    /// Copies one batch of the partitions that the disk must copy and votes in. Before and during that, lets it vote wherever it
-    /// can.
+    /// Copies one batch of the partitions that are moving to `disk`. Before and during the copy, it also lets the disk start
+    /// voting in new partitions. Only partitions in which the disk votes are copied.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> BatchOutcome {
         if let Err(error) = self
             .activate_memberships(disk, layout, &BTreeSet::new())
@@ -144,12 +148,14 @@ impl Joiner {
             report::error(error);
             return BatchOutcome::Stuck;
         }
+
         let all = disk.learning(layout);
         report::progress(all.len() as u64, None, "partitions left to copy");
         if all.is_empty() {
             return BatchOutcome::Idle;
         }
         disk.engine().want_room();
+
         let (new, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| disk.must_adopt(one));
         let Some(is_repair) = all.iter().map(|one| is_repair(layout, one)).max() else {
             return BatchOutcome::Stuck;
@@ -158,6 +164,7 @@ impl Joiner {
         let of_kind = |one: &Learning| self::is_repair(layout, one) == is_repair;
         let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
+
         let urgency = |one: &Learning| {
             let code = layout.code_of(one.partition);
             let left = one.old.iter().filter(|old| !is_lost(layout, one, old));
@@ -171,6 +178,7 @@ impl Joiner {
             .chunk_by(|a, b| urgency(a) == urgency(b))
             .map(<[_]>::to_vec)
             .collect();
+
         let copying = some.iter().map(|one| one.partition).collect();
         let (finish, finished) = oneshot::channel();
         let (mut has_copied, mut has_yielded) = (false, false);
@@ -183,17 +191,19 @@ impl Joiner {
                     () = self.until_rebuild_waits(disk), if !is_repair => has_yielded = true,
                 }
             }
-            // The receiver is awaited in the same `join!`.
+            // Sending cannot fail, because the receiver runs in the same `join!`.
             let _ = finish.send(());
         };
         tokio::join!(
             copy,
             self.activate_memberships_meanwhile(disk, &copying, finished)
         );
+
         let has_scanned = self.totals.lock().steps > steps;
         let mut fruitless = self.fruitless_passes.lock();
         let passes = fruitless.entry(disk.id()).or_default();
         *passes = u32::from(!has_copied) * (*passes + u32::from(has_scanned));
+
         match (has_copied, has_more) {
             _ if has_yielded => BatchOutcome::More,
             (false, _) => BatchOutcome::Stuck,
@@ -202,7 +212,8 @@ impl Joiner {
         }
     }
 
-    /// Resolves when the disk could rebuild a lost replica. A pass that only rebalances may take days, so it then ends.
+    /// Resolves when the disk is ready to rebuild a lost replica. The caller then interrupts rebalancing, which could take
+    /// days.
     async fn until_rebuild_waits(&self, disk: &DiskReplica) {
         loop {
             sleep(Duration::from_secs(2)).await;
@@ -215,20 +226,21 @@ impl Joiner {
         }
     }
 
-    /// Keeps a move from looking stuck while it fills a window, unless the disk only repeats passes that fail.
+    /// Counts a step that copies nothing as progress, so that a long scan does not make the move look stuck. The step is not
+    /// counted if the disk keeps repeating passes that fail.
     pub(super) fn note_step(&self, disk: DiskId) {
         let fruitless = self.fruitless_passes.lock().get(&disk).copied();
         self.totals.lock().steps += u64::from(fruitless < Some(FRUITLESS_PASSES_MAX));
     }
 
-    /// Whether the move has been taken back or replaced.
+    /// Whether a newer layout has cancelled or replaced this move.
     pub(super) fn is_outdated(&self, learning: &Learning) -> bool {
         let layout = self.layouts.borrow();
         let row = layout.as_ref().and_then(|it| it.row(learning.partition));
         row.is_some_and(|row| row.epoch > learning.epoch)
     }
 
-    /// Copies partitions that are all coded or all replicated, and returns whether any is now complete.
+    /// Copies a group of partitions, which must be all erasure-coded or all replicated. Returns whether it completed any.
     #[boxed]
     async fn copy_group(
         &self,
@@ -247,6 +259,7 @@ impl Joiner {
             .any(|one| layout.code_of(one.partition).is_some());
         let count = some.len();
         let mut batch = Batch::new(layout, disk, some, limiter);
+
         if is_coded {
             let rebuilder = Rebuilder::new(self, disk, limiter);
             batch.failed = Box::pin(rebuilder.join(layout, &batch.learning)).await;
@@ -255,6 +268,7 @@ impl Joiner {
             self.copy_rows(&mut batch).await;
             self.copy_chunks(&mut batch).await;
         }
+
         let done: Vec<_> = batch.under_way().cloned().collect();
         if let Some((partition, why)) = batch.failed.first_key_value() {
             report::error(format_args!("partition {partition}: {why}"));
@@ -263,6 +277,7 @@ impl Joiner {
                 "cannot copy some partitions yet; trying again"
             );
         }
+
         if let Err(error) = disk.note_synced(&done).await {
             tracing::error!(%error, disk = %disk.id(), "cannot mark partitions as copied");
             report::error(error);
@@ -275,7 +290,7 @@ impl Joiner {
         !done.is_empty()
     }
 
-    /// One page of a scan. Only a scan that has begun is worth a retry: a holder that is down must not delay every pass.
+    /// Requests one page of a scan. The first page is not retried, so that a source that is down does not delay every pass.
     async fn scan<C: Call + Clone>(
         &self,
         batch: &Batch<'_>,
@@ -292,7 +307,8 @@ impl Joiner {
         Ok(reply)
     }
 
-    /// Outlasts a broken connection or one timeout, and gives up before the move looks stuck.
+    /// Sends a request, and retries if it gets no answer. The retries survive a broken connection or one timeout, but end
+    /// before the cluster would consider the move stuck.
     async fn ask_with_retries<C: Call + Clone>(
         &self,
         node: NodeId,
@@ -338,7 +354,7 @@ impl<'a> Batch<'a> {
         let mut sources: BTreeMap<DiskId, Source> = BTreeMap::new();
         for learning in &some {
             for old in &learning.old {
-                // Never copy from this disk's own ended identity: what that held does not count.
+                // A disk that rejoins after losing data is also listed as an old member. Never copy from that old replica.
                 let is_self = old.disk == disk.id() && *old != learning.own;
                 let Some(node) = layout.node_of(old.disk).filter(|_| !is_self) else {
                     continue;
@@ -350,6 +366,7 @@ impl<'a> Batch<'a> {
                 source.of.insert(learning.partition, *old);
             }
         }
+
         let lost = sources.keys().filter(|disk| is_out(layout, **disk));
         let lost = lost.copied().collect();
         let learning = some.into_iter().map(|one| (one.partition, one)).collect();
@@ -402,7 +419,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Whether every old member of a partition has answered, apart from this disk's former identity and disks that are out.
+    /// Whether every old member of a partition has answered. Ignores disks that the cluster has given up, and this disk's own
+    /// lost replica.
     fn all_heard(
         &self,
         partition: PartitionId,
@@ -421,7 +439,7 @@ impl<'a> Batch<'a> {
             .all(|old| answered.contains(&(partition, old.disk)))
     }
 
-    /// The leaves to scan on a source: all of each partition that it holds and that is in progress.
+    /// Returns what to scan on a source disk: the whole of each partition that it holds and that has not failed.
     fn leaf_sets(&self, source: &Source) -> Vec<LeafSet> {
         let under_way = self.under_way();
         under_way
@@ -441,8 +459,11 @@ const fn is_silence(error: &CallError) -> bool {
     matches!(error, CallError::TimedOut | CallError::Unreachable(_))
 }
 
-/// Whether a move rebuilds a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
-/// a sole replica that is out rebuilds nothing and may never finish, so it must not take priority.
+/// Whether a move rebuilds a lost replica, and so takes priority over rebalancing. That is the case if an old member is out, or
+/// this disk is refilling a partition that it lost.
+///
+/// A partition with a single replica never qualifies: if that replica is out, there is nothing to copy, and the move may never
+/// finish.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     learning.old.len() > 1
         && learning

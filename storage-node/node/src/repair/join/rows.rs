@@ -1,6 +1,8 @@
-//! Copies the rows of a batch, in one merged pass over the old members' rows in key order. A row that a majority holds is copied;
-//! an undecided (open) row is settled by an identity round, in which this disk votes. Rows are judged in key order, and fetched
-//! in the order of the holders' logs, a window at a time.
+//! Copies the rows of a batch of partitions, by scanning all old members side by side in key order.
+//!
+//! A row on which a majority agrees is copied. Such rows are collected in a window, and fetched in the order of the holders'
+//! logs to avoid seeks. Any other row is *open*, and is *settled*: it is written again to the old and new members, including
+//! this disk.
 
 use super::judge::{RowVerdict, judge};
 use super::window::{Holder, Stretch, Wanted, Window};
@@ -16,17 +18,18 @@ use ringfort_types::id::{Payload, RowKey};
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RecordName, ScanRowsRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Rows settled at the same time.
+/// How many rows on which the old members disagree are repaired at the same time.
 const SETTLED_AT_ONCE: usize = 8;
-/// Besides its bytes, a row disturbs clients about as much as copying this many more. Settling it takes a whole write.
+/// What the rate limiter charges for copying a row, on top of its size, to reflect how much it slows clients. Settling a row
+/// costs more, because it takes a whole write.
 const ROW_COST_BYTES: u64 = 8 << 10;
 const SETTLING_COST_BYTES: u64 = 64 << 10;
 
 type Order = (bool, Vec<u8>);
-/// The partitions that have failed, while several holders deliver at once.
+/// The partitions whose copy has failed, with the reasons. The transfers from all source disks share this map.
 type Failures = Mutex<BTreeMap<PartitionId, String>>;
 
-/// A pass over one old member's rows.
+/// The position of a scan of one old member's rows.
 #[derive(Default)]
 struct Cursor {
     queue: VecDeque<(Order, RowKey, PartitionId, Ballot)>,
@@ -34,7 +37,7 @@ struct Cursor {
     is_done: bool,
     /// The member has stopped answering, so a row that it has not listed may still exist.
     has_failed: bool,
-    /// Partitions in which it does not vote, or not in this epoch.
+    /// The partitions that the member has refused to list, because it does not vote there in the requested epoch.
     refused: BTreeSet<PartitionId>,
 }
 
@@ -63,6 +66,7 @@ impl Joiner {
             .collect();
         let mut wanted = Window::new();
         let mut open = Vec::new();
+
         loop {
             self.fill(batch, &mut cursors).await;
             let fronts = cursors
@@ -72,6 +76,7 @@ impl Joiner {
                 break;
             };
             consider(batch, &mut cursors, &order, &mut wanted, &mut open);
+
             if wanted.is_full(self.window_bytes) {
                 self.copy(batch, &mut wanted).await;
             }
@@ -79,8 +84,10 @@ impl Joiner {
                 self.settle(batch, std::mem::take(&mut open)).await;
             }
         }
+
         self.copy(batch, &mut wanted).await;
         self.settle(batch, open).await;
+
         let answered: BTreeSet<_> = cursors
             .iter()
             .filter(|(_, cursor)| !cursor.has_failed)
@@ -97,7 +104,8 @@ impl Joiner {
         batch.require_majority(&answered, "listed all of its rows");
     }
 
-    /// Fetches rows until no cursor has run out. The others fetch ahead meanwhile, so that all holders work at once.
+    /// Fetches pages until every unfinished cursor has a row buffered. Cursors that are merely low fetch a page too, so that
+    /// all source disks work at once.
     async fn fill(&self, batch: &Batch<'_>, cursors: &mut BTreeMap<DiskId, Cursor>) {
         let has_run_out = |cursor: &Cursor| !cursor.is_done && cursor.queue.is_empty();
         while cursors.values().any(has_run_out) {
@@ -118,6 +126,7 @@ impl Joiner {
             cursor.is_done = true;
             return;
         }
+
         let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
         let request = ScanRowsRequest {
             wanted,
@@ -130,6 +139,7 @@ impl Joiner {
             cursor.queue.clear();
             return;
         };
+
         let refused = reply.refused.into_iter().filter_map(|at| {
             let at = usize::try_from(at).ok()?;
             partitions.get(at).copied()
@@ -143,8 +153,8 @@ impl Joiner {
         cursor.after = reply.examined;
     }
 
-    /// Fetches rows from their holders. A row that is no longer available at its ballot counts as open: it was overwritten,
-    /// perhaps by a write that is not chosen, and skipping it would lose the chosen value.
+    /// Fetches the `wanted` rows from their holders, and repairs those that no holder has at the expected ballot any more. Such
+    /// a row was overwritten, perhaps by a write that never reaches a majority, so skipping it could lose the agreed value.
     async fn copy(&self, batch: &mut Batch<'_>, wanted: &mut Window<RowToCopy>) {
         let failures = Mutex::new(std::mem::take(&mut batch.failed));
         let (shared, failed, own) = (&*batch, &failures, batch.disk.id());
@@ -163,7 +173,7 @@ impl Joiner {
         }
     }
 
-    /// Returns the rows that the holder has not delivered, and whether it has stopped answering.
+    /// Copies `rows` from one holder. Returns those that it has not delivered, and whether it has stopped answering.
     async fn copy_stretch(
         &self,
         batch: &Batch<'_>,
@@ -177,6 +187,7 @@ impl Joiner {
             if rows.is_empty() {
                 break false;
             }
+
             let mut request = FetchRowsRequest { rows: Vec::new() };
             for (_, RowToCopy { key, partition, .. }) in &rows {
                 let Some(to) = batch.sources[&holder].of.get(partition) else {
@@ -190,6 +201,7 @@ impl Joiner {
                 Ok((reply, bodies)) if !reply.rows.is_empty() => (reply, bodies),
                 other => break other.is_err_and(|error| is_silence(&error)),
             };
+
             let (reached, mut taken) = (reply.rows.len().min(rows.len()), Vec::new());
             for ((index, row), fetched) in rows.drain(..reached).zip(reply.rows) {
                 let whole = fetched.and_then(|fetched| {
@@ -202,12 +214,14 @@ impl Joiner {
                     Some((fetched, body)) => taken.push((row, fetched, body)),
                 }
             }
+
             while !taken.is_empty() {
                 let count = batch.limiter.piece(FetchRowsRequest::MAX).min(taken.len());
                 let piece = taken.drain(..count).collect();
                 self.store(batch, failed, piece).await;
             }
         };
+
         left.append(&mut rows);
         (left, is_silent)
     }
@@ -221,12 +235,14 @@ impl Joiner {
     ) {
         let cost = rows.len() as u64 * ROW_COST_BYTES;
         batch.limiter.give_way(cost).await;
+
         let (mut sizes, mut copies, mut spent) = (Vec::new(), Vec::new(), 0);
         for (row, fetched, body) in rows {
             let learning = &batch.learning[&row.partition];
             sizes.push((row.partition, fetched.state.len() + body.len()));
             copies.push(batch.disk.copy_row(learning, row.key, fetched, body));
         }
+
         for (stored, (partition, bytes)) in join_all(copies).await.into_iter().zip(sizes) {
             match stored {
                 Err(error) => drop(failed.lock().insert(partition, error.to_string())),
@@ -241,7 +257,8 @@ impl Joiner {
         batch.limiter.take(spent).await;
     }
 
-    /// Settles open rows in the epoch of the move. That takes majorities of both sets, so the new set then has them.
+    /// Makes the replicas agree on each of the `open` rows. During a move, that takes a majority of both the old and the new
+    /// members, so these rows need not be copied afterwards.
     async fn settle(&self, batch: &mut Batch<'_>, open: Vec<(RowKey, PartitionId)>) {
         let under_way = open
             .into_iter()
@@ -261,9 +278,11 @@ impl Joiner {
             .buffer_unordered(SETTLED_AT_ONCE)
             .collect::<Vec<_>>()
             .await;
+
         for (partition, mended) in ended {
             match mended {
-                // A full disk among the old members must not block the move: this disk may be about to replace it.
+                // Success includes the case that a full disk could not store the row. That disk must not block the move that
+                // may replace it.
                 Ok(_) => self.totals.lock().settled += 1,
                 Err(error) => batch.fail(partition, error.to_string()),
             }
@@ -271,7 +290,8 @@ impl Joiner {
     }
 }
 
-/// Takes the row at the front of the cursors, and judges it by all of them.
+/// Takes the row at `order` from the cursors, and compares its ballots on the old members. Adds it to `wanted` if it has to be
+/// copied, or to `open` if the members disagree.
 fn consider(
     batch: &mut Batch<'_>,
     cursors: &mut BTreeMap<DiskId, Cursor>,
@@ -287,6 +307,7 @@ fn consider(
             row = Some((key, partition));
         }
     }
+
     let Some((key, partition)) = row else { return };
     if batch.failed.contains_key(&partition) {
         return;
@@ -294,6 +315,7 @@ fn consider(
     let Some(learning) = batch.learning.get(&partition) else {
         return;
     };
+
     // Every cursor is at or past this row, so a member that has not listed it does not hold it.
     let answers: Vec<(DiskId, Ballot)> = learning
         .old
@@ -305,6 +327,7 @@ fn consider(
             counts.then_some((old.disk, ballot))
         })
         .collect();
+
     match judge(
         learning.old.len(),
         answers.iter().map(|(_, ballot)| *ballot),

@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! Moves of partitions between real nodes in one process: nothing that was acknowledged is lost by one, whoever is away
+//! Tests moves of partitions between real nodes in one process. A move must lose no acknowledged write, whichever node is down
 //! afterwards.
 
 mod chunks;
@@ -45,7 +45,7 @@ const BUCKET: BucketRef = BucketRef {
     sees_hidden: false,
 };
 
-/// Disks by index and the epochs at which they joined.
+/// Builds members from pairs of a disk's index and the epoch at which it joined.
 fn members(of: &[(u16, u64)]) -> Vec<Member> {
     let member = |(disk, joined): &(u16, u64)| Member {
         disk: *disk,
@@ -71,7 +71,7 @@ impl Cluster {
         Self::with_reserve(0).await
     }
 
-    /// The same; the fourth keeps so much free.
+    /// Like `new`, but the fourth disk keeps `reserve_bytes` free.
     async fn with_reserve(reserve_bytes: u64) -> Self {
         let options = CoordinatorOptions {
             inline_max_bytes: 1_000,
@@ -99,7 +99,7 @@ impl Cluster {
         self.layout_of(version, rows)
     }
 
-    /// Every partition gets this row, on all disks and in the coordinator.
+    /// Applies a layout in which every partition has the members `row`, on all disks and in the coordinator.
     async fn take_in(&self, version: u64, row: Members) -> Arc<Layout> {
         let layout = self.layout(version, row);
         self.take_in_all(&layout).await;
@@ -165,7 +165,7 @@ impl Cluster {
         assert!(matches!(written, Proposed::Written { .. }));
     }
 
-    /// `None`: there is no such object.
+    /// Returns an object's body, or `None` if there is no such object.
     async fn get(&self, name: &str) -> Option<Vec<u8>> {
         let row = row(name);
         let read = self.coordinator.read::<KeyState>(BUCKET, &row, true);
@@ -225,7 +225,7 @@ fn name(number: usize) -> String {
     format!("k{number:03}")
 }
 
-/// Objects of all sizes, some of them deleted again.
+/// Writes objects of various sizes, and deletes every seventh again.
 async fn fill(cluster: &Cluster, numbers: std::ops::Range<usize>) {
     for number in numbers {
         cluster.put(&name(number), &body(number)).await;
@@ -256,7 +256,7 @@ async fn a_new_member_copies_what_is_chosen_and_the_old_one_can_go() {
     fill(&cluster, 0..40).await;
     let layout = cluster.take_in(2, joint()).await;
     assert_eq!(cluster.disk(3).learning(&layout).len(), 8);
-    // Written while it moves, before the new member votes and after.
+    // Write during the move, both before and after the new member starts to vote.
     fill(&cluster, 40..50).await;
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
     assert_eq!(joined, BatchOutcome::Idle);
@@ -264,7 +264,7 @@ async fn a_new_member_copies_what_is_chosen_and_the_old_one_can_go() {
     assert!(cluster.is_synced(3, &layout));
     let layout = cluster.take_in(3, moved()).await;
     check(&cluster, 0..60).await;
-    // The new member and the one that took part in the least of it.
+    // Take down one old member, so that every read depends on the new member.
     cluster.transport.remove(node_id(0));
     check(&cluster, 0..60).await;
 
@@ -296,7 +296,7 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
         };
         cluster.disk(2).submit_for_test(lost).await;
     }
-    // A row that only the lost replica holds was never chosen, and must not come back with it.
+    // A row that only the lost replica holds never reached a majority. It must not reappear when that disk joins again.
     let layout = cluster.take_in(
         2,
         moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]),
@@ -314,7 +314,7 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_state_keeps_its_rows_while_the_others_are_silent() {
     let cluster = Cluster::new().await;
-    // With one member away, this disk has every acknowledged row.
+    // Take one member down, so that every acknowledged row must be on disk 2.
     cluster.transport.remove(node_id(0));
     fill(&cluster, 0..8).await;
     for number in 0..PARTITIONS {
@@ -339,8 +339,8 @@ async fn a_member_that_lost_state_keeps_its_rows_while_the_others_are_silent() {
     assert!(before > 0 && occupied() == before);
 }
 
-/// Two of the three old members have acknowledged a write between them; the third and the new member know nothing of
-/// it. It must not be lost when only these two are asked.
+/// Only two of the three old members have a write. After the move, it must be readable from just the third old member and the
+/// new one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_a_bare_majority_holds_is_not_lost_by_the_move() {
     let cluster = Cluster::new().await;
@@ -349,7 +349,7 @@ async fn a_write_that_a_bare_majority_holds_is_not_lost_by_the_move() {
     cluster.wake(2);
     let row = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (2, 1), (3, 2)]);
     let layout = cluster.take_in(2, row).await;
-    // With one holder away the others do not agree: nothing is guessed.
+    // With one of the two holders down, the remaining old members disagree. The new member must not guess which is right.
     cluster.transport.remove(node_id(1));
     cluster.joiner().join(cluster.disk(3), &layout).await;
     cluster.wake(1);
@@ -373,7 +373,7 @@ async fn with_a_minority_of_holders_nothing_is_copied_for_good() {
     assert_eq!(joined, BatchOutcome::Stuck);
     assert_eq!(cluster.disk(3).learning(&layout).len(), 8);
     assert!(cluster.disk(3).learning(&layout).iter().all(|one| {
-        // It has not adopted, so it does not vote.
+        // The new member has not taken over the old members' limits, so it does not vote.
         cluster.disk(3).must_adopt(one)
     }));
 }
@@ -438,7 +438,7 @@ fn bytes_of(state: &KeyState) -> Bytes {
     state.encode()
 }
 
-/// Stores a chunk of nines on the first disk alone, in the first epoch.
+/// Stores a chunk whose bytes are all 9, on the first disk only and in the first epoch.
 async fn store_on_the_first(
     cluster: &Cluster,
 ) -> (ringfort_types::manifest::ChunkRef, StoreChunkRequest) {
@@ -475,7 +475,7 @@ async fn store_on_the_first(
     (chunk, request)
 }
 
-/// Spoils a byte of the one record in a disk's files that has 64 bytes of 9.
+/// Corrupts one byte of the only record on a disk that contains 64 consecutive bytes of value 9.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -499,7 +499,7 @@ pub(in crate::repair) fn rot_nines(folder: &std::path::Path) {
     assert_eq!(flipped, 1);
 }
 
-/// Each bucket that was ever removed has left a generation on each disk. The old members name them in pages.
+/// Every bucket that was ever removed leaves a generation on each disk, so the old members may need several pages to list them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_adopts_the_generations_of_very_many_buckets() {
     let cluster = Cluster::new().await;
@@ -523,7 +523,8 @@ async fn a_new_member_adopts_the_generations_of_very_many_buckets() {
     }
 }
 
-/// A disk whose clock once stood a year ahead has promised a year ahead; who copies from it must not refuse for a year.
+/// A disk whose clock was once a year ahead has promised ballots that far. A new member must not inherit that promise, or it
+/// would refuse normal ballots for a year.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promise_far_ahead_is_not_handed_on() {
     let cluster = Cluster::new().await;
@@ -540,7 +541,7 @@ async fn a_promise_far_ahead_is_not_handed_on() {
     }
 }
 
-/// A majority has promised far ahead, for all had asked the same wrong clock: nobody waits until then to take a disk's place.
+/// If a majority has promised ballots far in the future, because they shared a wrong clock, a move must still finish now.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_does_not_wait_for_the_time_that_a_wrong_clock_has_shown() {
     let cluster = Cluster::new().await;

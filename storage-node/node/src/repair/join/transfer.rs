@@ -1,4 +1,4 @@
-//! Copies a window from all of its holders at once, each in the order of its log.
+//! Copies a set of rows or chunks (a window) from all disks that hold them at once. Each disk reads in the order of its log.
 
 use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Joiner, LISTING_COST_BYTES, PIECE};
@@ -10,14 +10,16 @@ use ringfort_ring::level;
 use ringfort_wire::message::LocateRequest;
 use tokio::sync::Semaphore;
 
-/// Stretches that one holder works on, so that its disk reads on while this one writes.
+/// The maximum number of concurrent requests to one source disk, so that it keeps reading while this disk writes.
 const PER_HOLDER: usize = 8;
-/// Each so many bytes of a window allow for [`Wanted::AT_ONCE`] stretches in flight.
+/// Concurrency grows with the memory limit: each multiple of this size allows another [`Wanted::AT_ONCE`] requests in flight.
 const BYTES_PER_DEPTH: usize = 32 << 20;
 
 impl Joiner {
-    /// Empties the window of disk `own`, and returns what no holder has delivered. `copy` returns what is left of a stretch, and
-    /// whether its holder has stopped answering.
+    /// Copies all items in `window` to the disk `own`, and returns those that no holder has delivered.
+    ///
+    /// `copy` fetches some items from one holder. It returns those that it did not get, and whether the holder has stopped
+    /// answering.
     pub(in crate::repair) async fn transfer<'a, T: Wanted>(
         &self,
         (own, limiter): (DiskId, &RateLimiter),
@@ -31,6 +33,7 @@ impl Joiner {
         }
         let positions = join_all(located).await;
         window.sort(positions);
+
         let at_once = T::AT_ONCE * (self.window_bytes / BYTES_PER_DEPTH).clamp(1, 4);
         let (window, turns) = (Mutex::new(window), Semaphore::new(at_once));
         loop {
@@ -38,6 +41,7 @@ impl Joiner {
             if holders.is_empty() {
                 return window.into_inner().into_rest();
             }
+
             let (window, turns, copy, mut workers) = (&window, &turns, &copy, Vec::new());
             for holder in holders.repeat(PER_HOLDER) {
                 workers.push(async move {
@@ -53,7 +57,8 @@ impl Joiner {
         }
     }
 
-    /// The positions of a holder's items, as far as it tells them. Without them the copy is only slower.
+    /// Asks a holder for the positions of its items in its log. The result may be incomplete or empty, which only makes the
+    /// copy slower.
     async fn locate<T: Wanted>(
         &self,
         (own, limiter): (DiskId, &RateLimiter),

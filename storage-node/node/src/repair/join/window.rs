@@ -1,7 +1,7 @@
 //! Decides which holder delivers which of the rows or chunks that a new member wants, and in what order. Pure.
 //!
-//! Each holder goes through its own log, and skips what another has taken. Holders of the same items start at different places, so
-//! each reads whole stretches, and a faster one does more.
+//! Each holder goes through the items in the order of its own log, and skips those that another holder has taken. Holders start
+//! at different places, so that each reads long consecutive runs, and a faster one delivers more.
 
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_wire::message::RecordName;
@@ -14,16 +14,16 @@ pub(in crate::repair) type Stretch<T> = VecDeque<(usize, T)>;
 
 /// Something to copy.
 pub(in crate::repair) trait Wanted {
-    /// How many a holder is given at a time.
+    /// The maximum number of items that are requested from a holder together, as one stretch.
     const STRETCH: usize = 1;
-    /// How many stretches are copied at the same time, from all holders, with the least memory.
+    /// How many stretches are copied at the same time, across all holders. A larger memory limit multiplies this number.
     const AT_ONCE: usize = 4;
 
     fn name(&self) -> RecordName;
 }
 
 pub(in crate::repair) struct Window<T> {
-    /// `None` once taken.
+    /// The items to copy. An entry is `None` once it has been assigned to a holder.
     items: Vec<Option<T>>,
     queues: BTreeMap<Holder, Queue>,
     bytes: usize,
@@ -32,7 +32,7 @@ pub(in crate::repair) struct Window<T> {
 #[derive(Default)]
 struct Queue {
     ahead: VecDeque<usize>,
-    /// Items that another holder had taken. It may give them back.
+    /// The items that this holder skipped because another had taken them. They are tried again if that holder fails to deliver.
     skipped: Vec<usize>,
 }
 
@@ -75,7 +75,8 @@ impl<T: Wanted> Window<T> {
         items.map(T::name).collect()
     }
 
-    /// Sorts each holder's items by their positions, which follow [`Self::names`] and may end early.
+    /// Sorts each holder's items by their positions in its log, and gives each holder a different starting point. `positions`
+    /// has one list per holder, in the order of [`Self::names`]. Items beyond the end of a list sort last.
     pub(super) fn sort(&mut self, positions: Vec<Vec<u64>>) {
         let holders = self.queues.len();
         for (rank, (queue, positions)) in self.queues.values_mut().zip(positions).enumerate() {
@@ -87,7 +88,7 @@ impl<T: Wanted> Window<T> {
         }
     }
 
-    /// A holder's next stretch. No holder gets an item twice.
+    /// Takes the next items to fetch from `holder`, if any are left. No holder is given the same item twice.
     pub(super) fn take(&mut self, holder: Holder) -> Option<Stretch<T>> {
         let (queue, mut stretch) = (self.queues.get_mut(&holder)?, Stretch::new());
         while stretch.len() < T::STRETCH
@@ -101,7 +102,8 @@ impl<T: Wanted> Window<T> {
         (!stretch.is_empty()).then_some(stretch)
     }
 
-    /// Leaves items to their other holders. A silent holder gets no more.
+    /// Puts back the items that `holder` did not deliver, so that other holders can try. If it has stopped answering, it gets
+    /// no more items.
     pub(super) fn give_back(&mut self, holder: Holder, items: Stretch<T>, is_silent: bool) {
         for (index, item) in items {
             self.items[index] = Some(item);
@@ -111,7 +113,7 @@ impl<T: Wanted> Window<T> {
         }
     }
 
-    /// What no holder has delivered.
+    /// Returns the items that no holder has delivered.
     pub(super) fn into_rest(self) -> Vec<T> {
         self.items.into_iter().flatten().collect()
     }

@@ -1,8 +1,8 @@
 //! Checks that the chunks of moved partitions have reached their new replicas (docs/internals/design/placement.md).
 //!
-//! New members copied what a majority of the old ones reported. If one of those could not read a chunk and the other had missed
-//! it, only the third has it, and that may be the one leaving. So sums are compared, and if they differ, each chunk is checked. A
-//! chunk that is still needed is sent to every member that lacks it.
+//! A new member copies from only a majority of the old ones, say A and B. If A could not read a chunk and B never got it, only
+//! C has it, and C may be the disk that leaves. So a leaving disk compares checksums with the members, and checks each chunk
+//! where they differ. It sends any chunk that is still needed to every member that lacks it.
 
 use crate::repair::join::Joiner;
 use crate::repair::owners::OwnerCache;
@@ -35,7 +35,7 @@ struct NewHolder {
     epoch: Epoch,
 }
 
-/// Checks the new replicas for what a disk is about to delete.
+/// Checks that the new replicas have the chunks that a disk is about to delete, and sends them any that they lack.
 pub(super) struct HandoverCheck<'a> {
     joiner: &'a Joiner,
     disk: &'a DiskReplica,
@@ -56,7 +56,8 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// Those of the partitions in which a needed chunk is not found on a majority of the members.
+    /// Returns the partitions that this disk must keep, because a chunk that is still needed is not on a majority of the
+    /// members.
     pub(super) async fn lacking(
         &mut self,
         partitions: &[PartitionId],
@@ -68,6 +69,7 @@ impl<'a> HandoverCheck<'a> {
                 doubtful.insert(*partition, leaves);
             }
         }
+
         let mut lacking = BTreeSet::new();
         let mut after = None;
         while !doubtful.is_empty() {
@@ -111,6 +113,7 @@ impl<'a> HandoverCheck<'a> {
         if self.silent.contains(&home.to.disk) {
             return None;
         }
+
         let transport = self.joiner.transport.as_ref();
         let asked = call(
             transport,
@@ -130,8 +133,9 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// The leaves in which this disk holds chunks and some member's chunks differ. A matching majority is not enough: one of its
-    /// copies may be damaged, and a new member may have none.
+    /// Returns a bit mask of the partition's leaves whose chunks must be checked one by one: this disk has chunks there, and
+    /// some member's checksum differs. A matching majority is not enough, because one of its copies may be damaged while a new
+    /// member has none.
     async fn doubtful_leaves(&mut self, partition: PartitionId) -> u32 {
         let held = self.disk.engine().digest(partition).chunks;
         if held.is_empty() {
@@ -156,8 +160,8 @@ impl<'a> HandoverCheck<'a> {
         held.occupied() & doubtful.fold(0, |mask, (leaf, _)| mask | (1 << leaf))
     }
 
-    /// Whether a chunk may be deleted here: a majority of the members has it, if necessary after it is sent to them, or it is no
-    /// longer needed.
+    /// Sends a chunk to the members that lack it, and returns whether this disk may delete it. It may if a majority has the
+    /// chunk, nothing needs the chunk, or this copy is damaged.
     async fn is_home(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
         let homes = self.homes_of(partition);
         let (mut holders, mut without) = (0, Vec::new());
@@ -180,6 +184,7 @@ impl<'a> HandoverCheck<'a> {
         if holders >= least && without.is_empty() {
             return true;
         }
+
         let engine = self.disk.engine();
         let facts = match engine.chunk_facts(chunk).await {
             Ok(Some(facts)) => facts,
@@ -194,6 +199,7 @@ impl<'a> HandoverCheck<'a> {
             Ok(Some(data)) => data,
             failed => return is_lost(&failed) || holders >= least,
         };
+
         for home in without {
             let request = StoreChunkRequest {
                 to: home.to,
@@ -213,7 +219,8 @@ impl<'a> HandoverCheck<'a> {
     }
 }
 
-/// Whether a read shows that a chunk can never be handed over. After any other error, this may be its last copy.
+/// Whether a read shows that this disk's copy of a chunk is gone or corrupt. Any other error may be temporary, and the chunk
+/// must then be kept, because this may be its last copy.
 fn is_lost<T>(read: &Result<Option<T>, EngineError>) -> bool {
     matches!(read, Ok(None) | Err(EngineError::Corrupt { .. }))
 }

@@ -1,5 +1,5 @@
-//! Fills a new member's slot in a pool's partition. It takes its piece of every chunk that any member lists, referenced or not: a
-//! writer may still refer to it in a later Accept.
+//! Fills a new member of an erasure-coded partition with its piece of every chunk that any member lists. That includes chunks
+//! that no object refers to yet, because their writer may be about to commit.
 
 use super::plan::{Step, has_heard_enough};
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
@@ -17,9 +17,9 @@ use ringfort_wire::message::{FindPiecesReply, LeafSet, RecordName, ScanChunksReq
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// Pieces listed in one answer. A join holds up to two answers of each member.
+/// The number of pieces in one page of a listing. A join buffers up to two pages per member.
 const PAGE: u16 = if cfg!(test) { 3 } else { 500 };
-/// About what the description of one chunk takes in memory.
+/// The estimated memory for the description of one chunk.
 const INVENTORY_BYTES: usize = 3 << 10;
 
 /// One member's pieces, in the order of their ids.
@@ -35,7 +35,7 @@ enum ListingState {
     Open(ChunkId),
     Finished,
     Silent,
-    /// The member's identity has ended.
+    /// The member has lost or given up its replica, so there is no point in waiting for it.
     Ended,
 }
 
@@ -47,7 +47,8 @@ struct ChunkToTake<'p> {
     partition: &'p PoolPartition<'p>,
     learning: &'p Learning,
     listed: Inventory<'p>,
-    /// The source that sets its place in the order. The others were written at the same time, so their logs have a similar order.
+    /// The source piece whose position in its log decides when this chunk is fetched. The chunk's other pieces were written at
+    /// the same time, so their disks are read in a similar order.
     leading: ChunkId,
 }
 
@@ -66,7 +67,8 @@ fn note(failed: &Failures, partition: PartitionId, outcome: Result<(), String>) 
 }
 
 impl Rebuilder<'_> {
-    /// Returns the partitions whose moves must not end yet, and why. Whatever can be rebuilt is rebuilt even so.
+    /// Stores this disk's pieces of the `learning` partitions. Returns the partitions that are still incomplete, each with the
+    /// reason. Even in those, it rebuilds as many chunks as it can.
     pub(crate) async fn join(
         &self,
         layout: &Layout,
@@ -98,7 +100,7 @@ impl Rebuilder<'_> {
                     };
                     note(failed, one.partition.id, taken);
                 }
-                // `take` has already tried the other sources.
+                // Give nothing back for another holder to try, because `take` has already tried all sources.
                 (Stretch::new(), false)
             };
             taking.boxed()
@@ -107,7 +109,8 @@ impl Rebuilder<'_> {
         self.joiner.transfer(own, window, copy).await;
     }
 
-    /// Adds a partition's chunks to the window, and copies the window whenever it is full.
+    /// Lists a partition's chunks, and adds those that this disk lacks to `window`. Whenever the window is full, copies its
+    /// chunks.
     async fn list_into<'p>(
         &self,
         window: &mut Window<ChunkToTake<'p>>,
@@ -121,6 +124,7 @@ impl Rebuilder<'_> {
             state: ListingState::Open(ChunkId::default()),
         };
         let mut listings: Vec<_> = partition.members().into_iter().map(listing).collect();
+
         let mut outcome = Ok(());
         while let Some(reached) = listed_by_all(&listings) {
             join_all(
@@ -129,6 +133,7 @@ impl Rebuilder<'_> {
                     .map(|it| self.list_more(partition, it, reached)),
             )
             .await;
+
             let listed = members_in(&listings, |it| {
                 matches!(it, ListingState::Open(_) | ListingState::Finished)
             });
@@ -141,6 +146,7 @@ impl Rebuilder<'_> {
                     "too few of its members listed their fragments".to_owned()
                 ));
             }
+
             for listed in take_listed(partition, &mut listings) {
                 self.joiner.note_step(self.disk.id());
                 let (member, leading) = match listed.survey.next_step(learning.own) {
@@ -164,6 +170,7 @@ impl Rebuilder<'_> {
                 };
                 window.push(chunk, INVENTORY_BYTES, vec![holder]);
             }
+
             if window.is_full(self.joiner.window_bytes) {
                 self.take_window(window, failed).await;
             }
@@ -171,7 +178,8 @@ impl Rebuilder<'_> {
         outcome
     }
 
-    /// Fetches a member's next page, unless it is a page ahead of the slowest listing, which has `reached` that id.
+    /// Fetches the next page of a member's listing, unless that is already a page ahead of the slowest one. `reached` is the
+    /// position of the slowest listing.
     async fn list_more(
         &self,
         partition: &PoolPartition<'_>,
@@ -184,6 +192,7 @@ impl Rebuilder<'_> {
         if after > reached && listing.pieces.len() >= usize::from(PAGE) {
             return;
         }
+
         let wanted = vec![LeafSet {
             to,
             partition: partition.id,
@@ -202,7 +211,7 @@ impl Rebuilder<'_> {
                     .examined
                     .map_or(ListingState::Finished, ListingState::Open)
             }
-            // A scan does not say why it was refused.
+            // A refused scan gives no reason, so ask separately whether the member has lost its replica.
             Some(_) => match self.find_pieces(partition, to, ChunkId::default()).await {
                 Some(FindPiecesReply::Ended) => ListingState::Ended,
                 _ => ListingState::Silent,
@@ -224,17 +233,18 @@ impl Rebuilder<'_> {
             repaired,
             Err(RebuildError::Unavailable | RebuildError::Unrecoverable)
         ) {
-            // The listings may be minutes old, so only a fresh survey gives the verdict.
+            // The listings may be minutes old, so ask the members again before giving up on the chunk.
             let mut fresh = self.survey(partition, chunk).await;
             repaired = Box::pin(self.repair_chunk(partition, own, &mut fresh)).await;
         }
+
         match repaired {
             Ok(bytes) => {
                 let mut totals = self.joiner.totals.lock();
                 totals.chunks += u64::from(bytes > 0);
                 totals.bytes += bytes;
             }
-            // The queue reports it, if an object needs it.
+            // Queue the chunk for repair, which reports it as lost if an object needs it.
             Err(RebuildError::Unrecoverable) => self.disk.rebuilds().add(chunk, Instant::now()),
             Err(error) => return Err(format!("chunk {}: {error}", ChunkId(chunk.to_bytes()))),
         }
@@ -259,7 +269,8 @@ fn members_in(listings: &[Listing], state: fn(ListingState) -> bool) -> Vec<Repl
         .collect()
 }
 
-/// Takes the chunks that all listings have passed. A chunk's own id sorts after those of its fragments.
+/// Removes and returns the chunks whose pieces all members have finished listing. A chunk's id sorts after the ids of its
+/// fragments, so a listing that has reached it has covered them all.
 fn take_listed<'p>(
     partition: &'p PoolPartition<'_>,
     listings: &mut [Listing],

@@ -1,4 +1,5 @@
-//! Checks that a pool's partition no longer needs the pieces on a former member, and hands over those that it lacks.
+//! Checks whether a former member of an erasure-coded partition may delete its pieces, and sends the current members those that
+//! they lack.
 //!
 //! The disk may have been out during the move, so its fragment may be the one that makes a chunk readable again.
 
@@ -16,7 +17,7 @@ use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
 
 impl Rebuilder<'_> {
-    /// Whether this disk may delete everything that it holds of a partition.
+    /// Sends the members of a partition the pieces that they lack, and returns whether this disk may now delete all of its own.
     pub(crate) async fn hand_over(
         &self,
         layout: &Layout,
@@ -26,6 +27,7 @@ impl Rebuilder<'_> {
             // The pool has been dropped.
             return Ok(true);
         };
+
         let doubtful = self.doubtful_leaves(&partition).await.unwrap_or(u32::MAX);
         let doubtful = LeafMasks::from([(id, doubtful)]);
         let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
@@ -40,12 +42,14 @@ impl Rebuilder<'_> {
                 let is_wanted = !survey.recipients(id.piece()).is_empty();
                 match self.release(&partition, id, &mut survey, &mut owners).await {
                     Ok(true) | Err(EngineError::Corrupt { .. }) => {}
-                    // Most other chunks wait for that member too, and this disk's joins wait for this check.
+                    // A member does not answer, which will block most other chunks too. Stop early, because this disk cannot
+                    // copy new partitions until this check ends.
                     Ok(false) if survey.awaits_member() && !is_wanted => return Ok(false),
                     Ok(false) => may_delete = false,
                     Err(error) => return Err(error),
                 }
             }
+
             after = scanned.examined;
             if after.is_none() {
                 return Ok(may_delete);
@@ -53,7 +57,8 @@ impl Rebuilder<'_> {
         }
     }
 
-    /// The leaves in which the members differ from each other, or none holds the same as this disk. `None` if one does not answer.
+    /// Returns a bit mask of the leaves whose chunks must be checked one by one: the members' checksums disagree there, or no
+    /// member's matches this disk's. Returns `None` if a member does not answer.
     async fn doubtful_leaves(&self, partition: &PoolPartition<'_>) -> Option<u32> {
         let mut members = Vec::new();
         for slot in partition.slots.wanted() {
@@ -87,13 +92,16 @@ impl Rebuilder<'_> {
         if recipients.is_empty() && survey.may_release(piece) {
             return Ok(true);
         }
+
         let Some(facts) = engine.chunk_facts(id).await? else {
             return Ok(true);
         };
-        // While a member holds a piece, its write may still be in progress. Garbage collection judges that.
+        // Drop an unreferenced piece only if no member has any piece of the chunk. Otherwise its write may still be in
+        // progress, which only garbage collection can rule out.
         if survey.held.is_empty() && owners.is_wanted(id, &facts.owner).await == Some(false) {
             return Ok(true);
         }
+
         let (len, digest) = (facts.len_bytes, facts.digest);
         for to in recipients {
             let Some(data) = engine.chunk(id, 0..len).await? else {

@@ -1,7 +1,8 @@
 //! Repair in pools, whose chunks are erasure coded.
 //!
-//! `plan` decides from what the members hold of one chunk, and `rebuilder` carries that out. Three jobs use them: `queue` for what
-//! hints, sweeps and scrubs have found, `join` for a new member, and `leave` for a former one.
+//! `plan` decides what to do about one chunk, given the pieces that the members hold, and `rebuilder` carries that out. Three
+//! jobs use them: `queue` repairs the chunks that were found missing or damaged, `join` fills a new member, and `leave` empties
+//! a former one.
 
 mod join;
 mod leave;

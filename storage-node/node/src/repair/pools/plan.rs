@@ -1,7 +1,8 @@
-//! Decides what a disk does about one chunk of a pool, from what the members hold of it. Pure.
+//! Decides what a disk does about one erasure-coded chunk, given the pieces (fragments and whole copies) that the members hold.
+//! No I/O.
 //!
-//! A disk deletes only its own pieces, and none while the chunk may depend on it. It writes to others only if it has left the partition,
-//! or has no room for its piece.
+//! A disk deletes only pieces that it stores itself, and never one that the chunk may depend on. It writes to other disks only
+//! if it has left the partition, or has no room for its own piece.
 
 use crate::replica::PoolSlot;
 use ringfort_ring::id::PartitionId;
@@ -10,7 +11,7 @@ use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::{Held, Slot, Slots};
 
-/// A piece on a member.
+/// A member, and a piece of the chunk that it holds.
 pub(super) type Source = (Replica, Piece);
 
 /// What the members of a partition hold of one chunk, all in the same epoch.
@@ -27,18 +28,19 @@ pub(super) struct Survey<'a> {
 /// What a member does next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// Make a piece from the same piece, from a whole copy, or from k distinct fragments.
+    /// Make `piece` from these sources: another copy of that piece, a whole copy of the chunk, or enough fragments to decode
+    /// it.
     Make { piece: Piece, from: Vec<Source> },
-    /// It holds what it should.
+    /// The member already holds everything that it should.
     Done,
-    /// Too little is left on those that answered, but a silent member may have more.
+    /// The members that answered have too few pieces, but one that did not answer may have more.
     Wait,
-    /// Too little is left. The remaining fragments stay, because a disk that is out may return.
+    /// Too few pieces are left to rebuild the chunk. They are kept, because a disk that is out may return with more.
     Skip,
 }
 
 impl Survey<'_> {
-    /// The next step of a member.
+    /// Decides what the member `own` has to do next about this chunk.
     pub(super) fn next_step(&self, own: Replica) -> Step {
         let lacking = self.lacking().find(|(member, _)| *member == own);
         let Some(piece) = lacking
@@ -54,7 +56,7 @@ impl Survey<'_> {
         }
     }
 
-    /// How many more members the chunk can lose, whichever they are.
+    /// Returns how many more members can fail, in the worst case, while the chunk stays readable.
     pub(super) fn redundancy(&self) -> usize {
         let has_whole = |member| self.wholes().any(|(holder, _)| holder == member);
         let elsewhere = self
@@ -66,12 +68,13 @@ impl Survey<'_> {
         fatal.saturating_sub(1)
     }
 
-    /// Whether every piece is in its slot, among the old members and the new. Only then may any other piece be trimmed.
+    /// Whether every member, old or new, holds its own piece. Only then may surplus pieces be deleted.
     pub(super) fn is_complete(&self) -> bool {
         self.lacking().next().is_none()
     }
 
-    /// The other members that have work to do: first those that lack their piece, then those that can trim.
+    /// Returns the other members that have work to do: those that lack their piece or, if none does, those that have surplus
+    /// pieces to delete.
     pub(super) fn to_notify(&self, own: Replica) -> Vec<Replica> {
         let has_work = |slot: &&Slot| {
             let home = self.piece_for(slot);
@@ -89,7 +92,8 @@ impl Survey<'_> {
             .collect()
     }
 
-    /// The members to which a former member sends a piece: those that lack it, or can make their own from it.
+    /// Returns the members to which a leaving disk should send `piece`: those that lack it, or can make their missing piece
+    /// from it.
     pub(super) fn recipients(&self, piece: Piece) -> Vec<Replica> {
         let helped = self
             .lacking()
@@ -100,13 +104,15 @@ impl Survey<'_> {
             .collect()
     }
 
-    /// Whether a former member may delete a piece: the chunk is as safe as a new write, or is lost and a member keeps that piece.
+    /// Whether a former member may delete its `piece`. It may if the members store the chunk as safely as a new write requires.
+    /// It also may if the chunk is beyond repair and a member has the same piece.
     pub(super) fn may_release(&self, piece: Piece) -> bool {
         let is_kept = self.held.iter().any(|(_, held)| *held == piece);
         self.is_stored() || is_kept && !self.is_readable() && !self.awaits_member()
     }
 
-    /// What to read for a whole copy, if the chunk has fallen below the write rule and can still be read.
+    /// Returns the pieces to read in order to make a whole copy of the chunk. Returns `None` if the chunk is already as safe as
+    /// a new write requires, if a member has yet to answer, or if too few pieces are left.
     pub(super) fn sources_of_whole_copy(&self) -> Option<Vec<Source>> {
         if self.is_stored() || self.awaits_member() {
             return None;
@@ -128,7 +134,7 @@ impl Survey<'_> {
         takers
     }
 
-    /// Whether an old member has not answered, and is not given up.
+    /// Whether a member from before any current move has not answered, although the cluster still counts on it.
     pub(super) fn awaits_member(&self) -> bool {
         self.slots
             .old()
@@ -136,14 +142,15 @@ impl Survey<'_> {
             .any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
     }
 
-    /// The whole copy that a new member takes as well, if the chunk depends on whole copies: its predecessor's is about to go.
+    /// Returns the whole copy that a new member must store besides its own piece, if any. That is needed while the chunk's
+    /// safety depends on whole copies, because the member that it replaces may be about to delete one.
     fn stand_in(&self, own: Replica) -> Option<Piece> {
         let (_, piece) = self.wholes().next()?;
         let is_new = self.slots.old().iter().all(|slot| slot.replica != own);
         (is_new && !self.held.contains(&(own, piece)) && !self.is_stored()).then_some(piece)
     }
 
-    /// The sources of a piece that take the least traffic.
+    /// Returns the sources from which `own` can make `piece` with the least network traffic, or `None` if there are too few.
     fn sources(&self, piece: Piece, own: Replica) -> Option<Vec<Source>> {
         let local = self.wholes().find(|(holder, _)| *holder == own);
         let same = self.held.iter().copied().find(|(_, held)| *held == piece);
@@ -175,7 +182,7 @@ impl Survey<'_> {
             .filter(|(_, piece)| !matches!(piece, Piece::Fragment(_)))
     }
 
-    /// One holder for each index.
+    /// Returns each distinct fragment that the members hold, with one of its holders.
     fn fragments(&self) -> Vec<Source> {
         let mut fragments = self.held.clone();
         fragments.retain(|(_, piece)| matches!(piece, Piece::Fragment(_)));
@@ -188,7 +195,7 @@ impl Survey<'_> {
         self.wholes().next().is_some() || self.fragments().len() >= self.slots.code().k()
     }
 
-    /// Whether the chunk is as safe as the write rule demands.
+    /// Whether the members hold as many pieces as a new write needs in order to be acknowledged.
     pub(super) fn is_stored(&self) -> bool {
         let held = self.held.iter().map(|(holder, piece)| match piece {
             Piece::Fragment(index) => (*holder, Held::Fragment(*index)),
@@ -198,10 +205,10 @@ impl Survey<'_> {
     }
 }
 
-/// Whether a new member has seen every chunk that its move puts at risk. `listed` have listed their pieces, `silent` have not
-/// answered, and the other members' identities have ended.
+/// Whether enough old members have listed their pieces for a new member to know every chunk that the move puts at risk. Members
+/// in `listed` have answered, those in `silent` have not, and the rest have lost their replicas.
 ///
-/// A chunk may have only two whole copies. So a member that is about to leave must have answered, unless all others have.
+/// A chunk may exist only as two whole copies. So a member that is about to leave must have answered, unless all others have.
 pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
     let heard = slots
         .old()

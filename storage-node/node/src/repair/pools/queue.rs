@@ -1,4 +1,5 @@
-//! Works off a disk's rebuild queue: ranks the chunks, rebuilds the most urgent, and trims what is no longer needed.
+//! Works through a disk's rebuild queue: ranks the chunks by their remaining redundancy, rebuilds the most urgent, and deletes
+//! surplus pieces.
 
 use super::plan::Step;
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
@@ -17,13 +18,14 @@ use ringfort_wire::message::NoteChunksRequest;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Ranking moves no data, so it runs far ahead of rebuilding.
+/// How many chunks one step ranks by urgency. Ranking moves no data, so it can run far ahead of rebuilding.
 const RANKED_PER_STEP: usize = 1_024;
 const RANKED_AT_ONCE: usize = 16;
 const REBUILT_PER_STEP: usize = 32;
 /// How long until a chunk that could not be rebuilt is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// The same for a full disk that has had to survey the chunk. It may lack very many.
+/// How long a full disk waits before it asks the members about the same chunk again. The pause is long, because a full disk may
+/// lack very many chunks.
 const SURVEY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// This disk's place in a chunk's partition.
@@ -45,14 +47,17 @@ impl Rebuilder<'_> {
         stream::iter(unranked)
             .for_each_concurrent(RANKED_AT_ONCE, |chunk| self.rank(layout, chunk))
             .await;
+
         let urgent = self.disk.rebuilds().most_urgent(REBUILT_PER_STEP);
         let has_rebuilt = !urgent.is_empty();
         let repairs = stream::iter(urgent)
             .map(|chunk| async move { Some((chunk, self.repair(layout, chunk).await?)) });
         let skipped: Vec<_> = repairs.buffer_unordered(REBUILT_AT_ONCE).collect().await;
+
         let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
         for (chunk, owner) in skipped.into_iter().flatten() {
-            // A failed write leaves too few fragments as well, and one in progress may have finished since the survey.
+            // Too few fragments need not mean a loss: the chunk's write may have failed, or may have been in progress. So
+            // report the chunk only if an object refers to it and a second attempt fails too.
             let id = ChunkId(chunk.to_bytes());
             let is_in_object = owners.is_in_object(id, &owner).await;
             self.disk
@@ -64,6 +69,7 @@ impl Rebuilder<'_> {
                 self.report_lost(chunk, &owner);
             }
         }
+
         has_ranked || has_rebuilt
     }
 
@@ -98,7 +104,8 @@ impl Rebuilder<'_> {
         self.disk.rebuilds().rank(chunk, survey.redundancy());
     }
 
-    /// Rebuilds and trims one chunk. Returns its owner if too few fragments are left, and then leaves it queued.
+    /// Rebuilds this disk's piece of a chunk, and deletes its surplus pieces. If too few fragments are left, returns the
+    /// chunk's owner and leaves the chunk queued.
     async fn repair(&self, layout: &Layout, chunk: PieceId) -> Option<ChunkOwner> {
         let member = self.membership_or_dequeue(layout, chunk)?;
         let mut inventory = self.survey(&member.partition, chunk).await;
@@ -107,6 +114,7 @@ impl Rebuilder<'_> {
         } else {
             self.repair_and_trim(&member, &mut inventory).await
         };
+
         match repaired {
             Ok(()) => self.disk.rebuilds().remove(chunk),
             Err(RebuildError::Unrecoverable) => {
@@ -144,7 +152,7 @@ impl Rebuilder<'_> {
             self.joiner.totals.lock().pools.trimmed += trimmed;
         }
         if let Some((piece, owner)) = inventory.described.values().next() {
-            // A sweep makes up for a hint that gets lost.
+            // Notify the other members that have work to do. If a message is lost, a sweep finds that work later.
             let hints = survey.to_notify(own).into_iter().map(|to| {
                 let chunks = vec![(to, *piece, owner.clone())];
                 self.ask(partition, to, NoteChunksRequest { chunks })
@@ -154,7 +162,8 @@ impl Rebuilder<'_> {
         Ok(())
     }
 
-    /// `None` if this disk has nothing to do for a chunk any more, which then leaves the queue.
+    /// Returns this disk's place in a chunk's partition. If the disk has nothing left to do for the chunk, removes the chunk
+    /// from the queue and returns `None`.
     fn membership_or_dequeue<'l>(
         &self,
         layout: &'l Layout,
@@ -181,6 +190,7 @@ impl Rebuilder<'_> {
                 slot,
             })
         });
+
         if membership.is_none() {
             self.disk.rebuilds().remove(chunk);
         }

@@ -1,4 +1,4 @@
-//! Surveys the members of a pool's partition, and makes the pieces that the plan asks of this disk.
+//! Asks the members of an erasure-coded partition which pieces of a chunk they hold, and makes the pieces that this disk lacks.
 
 use super::plan::{Source, Step, Survey};
 use crate::repair::Joiner;
@@ -26,14 +26,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How many chunks one job of a disk rebuilds at the same time. Each holds up to two chunks' bytes.
+/// How many chunks one job of a disk rebuilds at the same time. Each rebuild needs memory for up to twice the chunk's size.
 pub(super) const REBUILT_AT_ONCE: usize = 3;
 /// How long one request may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// A silent disk is skipped for this many times as long as it was waited for.
+/// After a disk has failed to answer, it is skipped for this multiple of the time that was spent waiting for it.
 const BACKOFF_FACTOR: u32 = 3;
 
-/// What a node has repaired in pools since it started.
+/// What a node has repaired in erasure-coded partitions since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RebuildTotals {
     /// Fragments computed from other fragments, or from a whole copy.
@@ -46,7 +46,7 @@ pub struct RebuildTotals {
     pub unrecoverable: u64,
 }
 
-/// A pool's partition in one layout.
+/// An erasure-coded partition, as one version of the layout describes it.
 pub(super) struct PoolPartition<'a> {
     pub(super) layout: &'a Layout,
     pub(super) id: PartitionId,
@@ -69,7 +69,7 @@ impl<'a> PoolPartition<'a> {
     }
 }
 
-/// A survey, with the lengths, digests and owner that fetching and storing need.
+/// Which members hold which pieces of a chunk, together with each piece's length, digest and owner.
 pub(super) struct Inventory<'a> {
     pub(super) survey: Survey<'a>,
     pub(super) described: BTreeMap<Piece, (ChunkRef, ChunkOwner)>,
@@ -112,7 +112,7 @@ pub(super) enum RebuildError {
 
 enum FetchError {
     Damaged,
-    /// No answer, or the piece has gone since the survey.
+    /// The holder did not answer, or no longer has the piece.
     Unknown,
 }
 
@@ -121,7 +121,7 @@ pub(crate) struct Rebuilder<'a> {
     pub(super) joiner: &'a Joiner,
     pub(super) disk: &'a DiskReplica,
     pub(super) limiter: &'a RateLimiter,
-    /// Until when each silent disk is skipped. Otherwise every chunk would wait for it.
+    /// The disks that failed to answer, and until when each is skipped. Otherwise every chunk would wait for the same timeout.
     skipped: Mutex<BTreeMap<DiskId, Instant>>,
 }
 
@@ -176,7 +176,7 @@ impl<'a> Rebuilder<'a> {
         self.ask(partition, to, request).await
     }
 
-    /// Durably stores what this disk should hold of a chunk, and returns how many bytes that took.
+    /// Makes and durably stores the pieces of a chunk that this disk lacks. Returns the number of bytes written.
     pub(super) async fn repair_chunk(
         &self,
         partition: &PoolPartition<'_>,
@@ -184,7 +184,7 @@ impl<'a> Rebuilder<'a> {
         inventory: &mut Inventory<'_>,
     ) -> Result<u64, RebuildError> {
         let (mut fetched, mut written) = (BTreeMap::new(), 0);
-        // Each round adds a piece of this disk, or rules out a source.
+        // The loop ends, because each round either stores a missing piece or rules out a source.
         loop {
             let (piece, from) = match inventory.survey.next_step(own) {
                 Step::Make { piece, from } => (piece, from),
@@ -195,12 +195,14 @@ impl<'a> Rebuilder<'a> {
             if !self.disk.has_room_for_copies() {
                 return Err(RebuildError::NoRoom);
             }
+
             let Some(sources) = self
                 .fetch_all(partition, inventory, &from, &mut fetched)
                 .await
             else {
                 continue;
             };
+
             let (code, first) = (partition.slots.code(), from[0].1);
             let len = sources.iter().map(|(_, data)| data.len()).sum();
             let made = process_bytes(len, move || make(code, piece, first, sources)).await;
@@ -208,6 +210,7 @@ impl<'a> Rebuilder<'a> {
                 tracing::error!(%error, chunk = %ChunkId(inventory.survey.chunk.to_bytes()), "cannot rebuild a fragment from intact pieces");
                 RebuildError::Unrecoverable
             })?;
+
             let owner = inventory.described[&first].1.clone();
             let kept = self
                 .disk
@@ -219,7 +222,8 @@ impl<'a> Rebuilder<'a> {
         }
     }
 
-    /// The bytes of all sources, of which `fetched` may have some. Removes those that fail from the survey.
+    /// Returns the bytes of all `sources`, using `fetched` as a cache. If any source fails, removes it from the inventory and
+    /// returns `None`.
     pub(super) async fn fetch_all(
         &self,
         partition: &PoolPartition<'_>,
@@ -236,6 +240,7 @@ impl<'a> Rebuilder<'a> {
                 .map(|(holder, piece)| self.fetch(partition, *holder, described[piece].0)),
         )
         .await;
+
         for (source, reply) in wanted.into_iter().zip(replies) {
             match reply {
                 Ok(fragment) => drop(fetched.insert(source.1, fragment)),
@@ -246,6 +251,7 @@ impl<'a> Rebuilder<'a> {
                 }
             }
         }
+
         sources
             .iter()
             .map(|(_, piece)| fetched.get(piece).cloned())
@@ -267,6 +273,7 @@ impl<'a> Rebuilder<'a> {
             from: 0,
             len: piece.len,
         };
+
         match self.call(partition, to, request, Payload::new()).await {
             Ok((FetchChunkReply::Found, data)) => {
                 self.joiner.totals.lock().pools.bytes_read += data.len() as u64;
@@ -282,7 +289,7 @@ impl<'a> Rebuilder<'a> {
         }
     }
 
-    /// A request without payloads; `None` if the member does not answer.
+    /// Sends a request that has no payload. Returns `None` if it fails.
     pub(super) async fn ask<C: Call>(
         &self,
         partition: &PoolPartition<'_>,
@@ -309,6 +316,7 @@ impl<'a> Rebuilder<'a> {
             .is_some_and(|until| *until > began);
         let node = partition.layout.node_of(to.disk).filter(|_| !is_skipped);
         let node = node.ok_or(CallError::TimedOut)?.id;
+
         let reply = call(
             self.joiner.transport.as_ref(),
             node,
@@ -318,6 +326,7 @@ impl<'a> Rebuilder<'a> {
             DEADLINE,
         )
         .await;
+
         if let Err(error @ (CallError::TimedOut | CallError::Unreachable(_))) = &reply {
             tracing::debug!(%error, disk = %to.disk, "a member of a pool does not answer");
             let until = Instant::now() + began.elapsed() * BACKOFF_FACTOR;
@@ -327,7 +336,8 @@ impl<'a> Rebuilder<'a> {
     }
 }
 
-/// Makes a piece from the sources that the plan chose. `first` is what the first of them is.
+/// Makes `piece` by encoding a whole copy, by decoding other fragments, or by taking a copy of the same piece. `first` says
+/// which piece `sources[0]` is.
 fn make(
     code: Code,
     piece: Piece,

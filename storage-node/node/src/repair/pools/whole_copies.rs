@@ -1,7 +1,9 @@
-//! Gives whole copies to other members if a chunk has fallen below the write rule, and this disk has no room for its piece.
+//! Protects an erasure-coded chunk whose piece this disk has no room for. If the chunk is less safe than a new write must be,
+//! the disk sends whole copies to other members.
 //!
-//! That happens when a chunk was written without a full disk, and another member is lost for good afterwards. Chunks that lack only
-//! the pieces of lost members get no copies: these are all chunks of the partition, and their copies would fill the other disks.
+//! That happens when a write skipped this full disk, and another member is later lost for good. A chunk that lacks only the
+//! pieces of lost members gets no copies: that applies to every chunk of the partition, so the copies would fill the other
+//! disks.
 
 use super::plan::Source;
 use super::rebuilder::{Inventory, PoolPartition, Rebuilder};
@@ -17,7 +19,8 @@ use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 
 impl Rebuilder<'_> {
-    /// Adds the whole copies that a chunk needs, and returns whether it had to survey the members to know.
+    /// Sends whole copies of a chunk to other members, if it has too little redundancy. Returns whether the members had to be
+    /// asked about the chunk.
     #[boxed]
     pub(super) async fn add_whole_copies(
         &self,
@@ -25,10 +28,12 @@ impl Rebuilder<'_> {
         id: PieceId,
     ) -> bool {
         let slots = &partition.slots;
-        // A newcomer rebuilds the piece of a lost member, which takes less space.
+        // Copies are needed only if a member is lost and is not being replaced. A replacement rebuilds the lost piece, which
+        // takes less space.
         if slots.is_joint() || slots.old().iter().all(|slot| slot.takes_part) {
             return false;
         }
+
         let mut inventory = self.survey(partition, id).await;
         let Some(sources) = inventory.survey.sources_of_whole_copy() else {
             return true;
@@ -37,6 +42,7 @@ impl Rebuilder<'_> {
         else {
             return true;
         };
+
         let survey = &mut inventory.survey;
         for to in survey.takers_of_whole_copy() {
             if survey.is_stored() {
@@ -57,7 +63,8 @@ impl Rebuilder<'_> {
         true
     }
 
-    /// `None` if no object needs the chunk, or it cannot be read now.
+    /// Reads a whole chunk from `sources`, decoding them if they are fragments. Returns `None` if it cannot be read now, or if
+    /// it has to be decoded and no object refers to it.
     async fn read_whole(
         &self,
         partition: &PoolPartition<'_>,
@@ -68,12 +75,13 @@ impl Rebuilder<'_> {
         let (mut chunk, owner) = inventory.described.get(&first)?.clone();
         let is_coded = matches!(first, Piece::Fragment(_));
         if is_coded {
-            // The digests of fragments do not add up to that of their chunk.
+            // The chunk's digest cannot be derived from its fragments' digests, so take it from the object's manifest.
             let id = ChunkId(inventory.survey.chunk.to_bytes());
             let held = self.disk.generation_of(owner.bucket);
             let named = self.joiner.coordinator.chunk_in_manifest(&owner, held, id);
             chunk = named.await.map_err(report::error).ok()??;
         }
+
         let mut fetched = BTreeMap::new();
         let mut pieces = self
             .fetch_all(partition, inventory, sources, &mut fetched)
@@ -81,6 +89,7 @@ impl Rebuilder<'_> {
         if !is_coded {
             return Some((chunk, owner, pieces.pop()?.1));
         }
+
         let code = partition.slots.code();
         let data = process_bytes(chunk.len as usize, move || decode(code, &pieces)).await;
         Some((chunk, owner, data.map_err(report::error).ok()?))

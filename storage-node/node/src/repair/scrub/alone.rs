@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! A node whose disk holds something that no other has.
+//! Tests scrubs on a single disk, where a damaged chunk has no other copy.
 
 use super::ScrubPace;
 use crate::node::{Node, NodeConfig};
@@ -57,7 +57,8 @@ async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
     id
 }
 
-/// The first scrub of a disk with a deleted chunk of sevens and a damaged chunk of nines, after `damage` to its folder.
+/// Prepares a disk with a deleted chunk (all bytes 7) and a damaged chunk (all bytes 9), applies `damage` to its folder, and
+/// returns the result of the first scrub.
 async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
     let folder = tempfile::tempdir().unwrap();
     let (layouts, shown) = watch::channel(None);
@@ -114,12 +115,12 @@ async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
     };
     tokio::select! {
         () = node.run(transport.clone(), Arc::new(coordinator), stops) => panic!("the node stopped"),
-        // Only so that the test ends where the pass does not.
+        // The timeout makes the test fail instead of hanging if the scrub never ends.
         last = tokio::time::timeout(Duration::from_secs(120), scrubbed) => last.expect("the scrub waits for nothing"),
     }
 }
 
-/// Nothing can repair it, so waiting is pointless: the pass ends, and says so.
+/// Nothing can repair the chunk, so the scrub must end without waiting, and report the damage.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotten_chunk_that_no_other_disk_has_holds_no_scrub_up() {
     let last = first_scrub(|_| {}).await;

@@ -1,6 +1,7 @@
 //! When each disk is scrubbed, and the status of the passes. Pure: the caller supplies the time.
 //!
-//! An order replaces the disk's current pass. State that must survive a restart ([`SavedScrubState`]) is stored on the disk itself.
+//! A pass that an operator requests (an *order*) replaces the disk's current pass. State that must survive a restart
+//! ([`SavedScrubState`]) is stored on the disk itself.
 
 use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
@@ -15,13 +16,13 @@ const AGAIN_MS: u64 = 3_600_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UnderWay {
     pub(crate) pass: ScrubPass,
-    /// Where it resumes: segment and offset.
+    /// The segment and offset at which the pass resumes.
     pub(crate) at: (u64, u64),
-    /// The last segment that it covers.
+    /// The last segment that the pass covers.
     pub(crate) until: u64,
     /// The rate limit in bytes per second; 0 lets the node choose.
     pub(crate) bytes_per_s: u64,
-    /// Segments to empty, each with the number of bad places in it that held nothing live.
+    /// The damaged segments that have to be emptied, each with a count of damaged ranges in it that held no live data.
     pub(crate) bad_segments: Vec<(u64, u64)>,
 }
 
@@ -83,7 +84,7 @@ impl ScrubBoard {
     /// Loads a disk's saved state. Must be the first call for that disk.
     pub(crate) fn load_saved(&mut self, disk: DiskId, kept: SavedScrubState, every_ms: u64) {
         let entry = self.disks.entry(disk).or_default();
-        // Only memory knew which records the last pass left damaged, so they have to be found again.
+        // The list of records that the last pass could not repair was only in memory. If there were any, scrub again at once.
         let has_left_rot = |last: &ScrubPass| {
             let counts = last.counts;
             last.is_mending
@@ -130,15 +131,18 @@ impl ScrubBoard {
             }
             return NextAction::Run(Box::new(begun));
         }
+
         if let Some(pass) = entry.kept.interrupted.take() {
             return NextAction::Run(Box::new(pass));
         }
+
         // A pass that is dated in the future was made while the clock was wrong, and must not put the next one off.
         let last = entry.kept.last.as_ref();
         let is_misdated = last.is_some_and(|it| it.started_ms > now_ms.saturating_add(AGAIN_MS));
         if entry.next_ms > now_ms && !is_misdated {
             return NextAction::Wait(entry.next_ms - now_ms);
         }
+
         entry.kept.number += 1;
         let begun = UnderWay {
             pass: ScrubPass {
@@ -152,7 +156,7 @@ impl ScrubBoard {
         NextAction::Run(Box::new(begun))
     }
 
-    /// Whether an order waits to replace the disk's current pass.
+    /// Whether an operator has requested a pass that has not begun yet. It will replace the disk's current pass.
     pub(crate) fn has_order(&self, disk: DiskId) -> bool {
         self.disks.get(&disk).is_some_and(|it| it.order.is_some())
     }

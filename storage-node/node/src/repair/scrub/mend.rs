@@ -1,12 +1,12 @@
-//! Tracks the rotten records that a scrub found until they are repaired.
+//! Tracks the damaged records that a scrub has found, until they are repaired.
 //!
-//! Facts and rows without an inline body are rewritten from the index. A row with one is rewritten by an identity round, which
-//! takes the body from a replica that can read its copy. A chunk is fetched from another replica (`replica/missing.rs`). The
-//! rotten record is garbage as soon as the index points at another one.
+//! Partition metadata and rows without an inline body are rewritten from the index. A row with an inline body is written again
+//! through all replicas, with the body from one that can read it. A chunk is fetched from another replica
+//! (`replica/missing.rs`). The damaged record becomes garbage as soon as the index points to its replacement.
 //!
-//! Nothing here ends a replica: the index identifies every rotten record, so no accepted state, floor, bound or generation is
-//! lost. A body or chunk that no other replica has stays as it is, counted as unrepaired. Its register's state and ballot still
-//! count, and one unreadable key is better than a partition that loses a vote.
+//! This damage never costs the disk its vote, because the index still holds every value and limit that voting depends on. A
+//! body or chunk that no other replica has stays damaged, and is counted as unrepaired. One unreadable object is better than a
+//! partition with one vote fewer.
 
 use crate::repair::losses::report_suspicion;
 use crate::replica::DiskReplica;
@@ -67,7 +67,8 @@ impl PendingRepairs {
         self.open.iter().filter(is_hopeless).collect()
     }
 
-    /// Queues the unrecoverable chunks again. That of an open upload becomes a loss when the upload is completed.
+    /// Queues the chunks without another copy for repair again. If one belongs to a multipart upload that has since been
+    /// completed, it must now be reported as lost.
     pub(super) fn judge_again(&self, disk: &DiskReplica) {
         for rotten in self.unrecoverable(disk) {
             if let CorruptRecord::Chunk { id } = &rotten.record {
@@ -76,7 +77,8 @@ impl PendingRepairs {
         }
     }
 
-    /// Reports the rows whose bodies could not be replaced. The queues of chunks report theirs.
+    /// Reports the rows whose inline bodies could not be repaired to the damage log. Lost chunks are reported by their repair
+    /// queues instead.
     pub(super) fn report_rows(&self, coordinator: &Coordinator) {
         for rotten in &self.open {
             if let CorruptRecord::Row {
@@ -91,7 +93,7 @@ impl PendingRepairs {
         }
     }
 
-    /// Makes one attempt to repair each open record.
+    /// Makes one attempt to repair each record that is still damaged.
     ///
     /// # Errors
     /// If the disk does not accept writes, or its index is unreadable.
@@ -113,10 +115,11 @@ impl PendingRepairs {
             match &rotten.record {
                 CorruptRecord::Chunk { id } => disk.note_rotten_chunk(*id),
                 CorruptRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
-                // Its value is no longer in memory, so it is no longer needed.
+                // The engine no longer has this fact in memory, so its record is not needed any more.
                 CorruptRecord::Fact => {}
             }
         }
+
         stream::iter(rows)
             .map(|(partition, key)| async move {
                 let held = disk.generation_of(key.bucket);
@@ -128,6 +131,7 @@ impl PendingRepairs {
             .buffer_unordered(ROWS_AT_ONCE)
             .collect::<()>()
             .await;
+
         for commit in commits {
             commit.await?;
         }
@@ -156,8 +160,8 @@ impl PendingRepairs {
     }
 }
 
-/// Tells the operator what is `left`. Of that, `unrecoverable` are chunks without another copy, and `pinned` are places without live
-/// data in the segments of these chunks.
+/// Describes the `left` unrepaired places to the operator. `unrecoverable` of them are chunks without another copy. `pinned` of
+/// them hold no live data, but cannot be removed because they share a segment with such a chunk.
 pub(super) fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let mut text = format!("{left} damaged places could not be repaired yet");
     if unrecoverable > 0 {

@@ -1,4 +1,4 @@
-//! One pass over one disk: its segments, its anchor and its index.
+//! One scrub of one disk: it checks the log's segments, the anchor file and the index.
 
 use super::Scrubber;
 use super::board::UnderWay;
@@ -25,7 +25,7 @@ fn hung() -> EngineError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PassEnd {
     Finished,
-    /// A newer order takes its place.
+    /// An operator has requested a new pass, which replaces this one.
     Superseded,
 }
 
@@ -56,32 +56,38 @@ impl Pass<'_> {
         }
         self.engine().check_writes()?;
         self.disk.recheck_lost_pieces().await;
+
         if self.read_segments().await? == PassEnd::Superseded {
             return Ok(PassEnd::Superseded);
         }
+
         let is_scanned = self.engine().scan_index_file().await?;
         if !is_scanned {
-            // Records in segments whose file is gone, if there are any.
+            // Find the live records whose segment file is missing, if there are any.
             let lost = self.engine().live_in(Vec::new()).await?;
             self.found(lost).await?;
         }
         self.check_anchor().await?;
         let doubt = self.read_index(is_scanned).await?;
+
         let mut pinned = 0;
         if self.is_mending() {
             self.await_mended().await?;
             self.mending.report_rows(&self.scrubber.coordinator);
             pinned = self.leave_bad_segments().await?;
         }
+
         if let Some(why) = doubt {
             self.under_way.pass.trouble = Some(if self.is_mending() {
-                // Last of all: it closes the disk for writes, and the next start needs intact segments to rebuild from.
+                // Do this last, because it closes the disk for writes. The segments must be repaired first, since the next
+                // start rebuilds the index from them.
                 self.engine().doubt_index(&why);
                 format!("the index may be damaged, and the next start rebuilds it: {why}")
             } else {
                 format!("the index is damaged: {why}")
             });
         }
+
         let left = self.under_way.pass.counts.unmended();
         if left > 0 && self.is_mending() && self.under_way.pass.trouble.is_none() {
             let unrecoverable = self.mending.unrecoverable(self.disk).len() as u64;
@@ -98,7 +104,7 @@ impl Pass<'_> {
         board.show(self.disk.id(), &self.under_way.pass);
     }
 
-    /// Waits until this many bytes are within the pass's pace.
+    /// Waits until the rate limit and the disk's time budget allow for this many bytes.
     async fn pace(&self, bytes: u64) {
         self.engine().note_use();
         ringfort_engine::budget::next_turn().await;
@@ -113,8 +119,9 @@ impl Pass<'_> {
     }
 
     async fn read_segments(&mut self) -> Result<PassEnd, EngineError> {
-        /// At most this many bytes are read again after a restart.
+        /// Progress is saved after this many bytes, which limits how much is read again after a restart.
         const KEEP_EVERY_BYTES: u64 = 256 << 20;
+
         let mut read_since_kept = 0_u64;
         let mut bad_places: Vec<CorruptLocation> = Vec::new();
         let mut cursor = Some(self.under_way.cursor());
@@ -122,24 +129,27 @@ impl Pass<'_> {
             if self.scrubber.board.lock().has_order(self.disk.id()) {
                 return Ok(PassEnd::Superseded);
             }
+
             let piece_bytes = match self.engine().does_seek() {
-                // Smaller pieces would spend the budget on seeks.
+                // On a spinning disk, smaller reads would waste the scrub's share of disk time on seeks.
                 true => self.scrubber.pace.piece_bytes,
                 false => self.piece_bytes(self.scrubber.pace.piece_bytes),
             };
             let piece = self
                 .engine()
                 .scrub_piece(at, self.under_way.until, piece_bytes);
-            // A hung disk must not keep its turn for ever.
+            // Time out on a hung disk, because the node's other disks may be waiting for their turn to be scrubbed.
             let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
             let piece = piece.unwrap_or_else(|_| Err(hung()))?;
+
             self.under_way.pass.counts.records += piece.records;
             self.under_way.pass.counts.bytes += piece.bytes;
             bad_places.extend(piece.bad_places);
             self.found(piece.rotten).await?;
+
             cursor = piece.next;
             let is_segment_read = cursor.is_none_or(|next| next.segment != at.segment);
-            // A segment's bad places are judged together, once all of it has been read.
+            // Handle a segment's damaged ranges together, once the whole segment has been read.
             if is_segment_read && !bad_places.is_empty() {
                 self.judge(std::mem::take(&mut bad_places)).await?;
             }
@@ -147,6 +157,7 @@ impl Pass<'_> {
                 self.mending
                     .settle(self.disk, &mut self.under_way.pass.counts)?;
             }
+
             if let Some(next) = cursor {
                 self.under_way.at = (next.segment, next.offset);
             }
@@ -164,18 +175,19 @@ impl Pass<'_> {
                     .kept_with(self.disk.id(), &self.under_way);
                 self.scrubber.keep(self.disk, &kept).await;
             }
+
             self.pace(piece.bytes).await;
         }
         Ok(PassEnd::Finished)
     }
 
-    /// A restart forgets damage that is not repaired yet, so the position is not saved while there is any.
+    /// Whether all damage found so far is repaired. Only then may the position be saved, because a restart forgets the damage.
     fn is_quiet(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }
 
-    /// Handles bytes of a segment that are not a record. Live records in them are reported as damaged. A place that held nothing
-    /// live is counted separately, and counts as repaired once the segment is gone.
+    /// Handles ranges of a segment that cannot be parsed. Any live records that the index places there are treated as damaged.
+    /// A range without live records is counted separately, and counts as repaired once its segment is removed.
     async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
@@ -218,10 +230,12 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the index, and returns a description of any damage that was not repaired. If its file `is_scanned`, the walk
-    /// only adds the sums, at a seek for each page, and ends when clients come.
+    /// Walks the index to check it, and returns a description of any damage that was not repaired.
+    ///
+    /// `is_scanned` says that the index file has already passed a sequential check. The walk then only verifies the sums as
+    /// well, and costs a seek per page, so it stops as soon as clients are active.
     async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
-        // Not at the slower rate, because the walk holds a snapshot of the index.
+        // Walk at the full rate even in a slow pass, because the walk holds a snapshot of the index.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
         let clients = async {
             while !self.scrubber.coordinator.clients().are_active() {
@@ -236,11 +250,13 @@ impl Pass<'_> {
         let Some(wrong) = wrong else {
             return Ok(None);
         };
+
         tracing::warn!(disk = %self.disk.id(), wrong, "the index is damaged");
         self.under_way.pass.counts.bad_places += 1;
         if !self.is_mending() {
             return Ok(Some(wrong));
         }
+
         match self.engine().renew_index(rate).await {
             Ok(()) => {}
             Err(EngineError::Corrupt { what, .. }) => return Ok(Some(what)),
@@ -257,12 +273,14 @@ impl Pass<'_> {
     async fn await_mended(&mut self) -> Result<(), EngineError> {
         const LOOK: Duration = Duration::from_millis(250);
         const TRY_AGAIN: Duration = Duration::from_secs(5);
+
         let (mut last, mut progress, mut tried) =
             (self.mending.left(), Instant::now(), Instant::now());
         loop {
             self.mending
                 .settle(self.disk, &mut self.under_way.pass.counts)?;
             self.show();
+
             let left = self.mending.left();
             if left == 0 {
                 return Ok(());
@@ -278,6 +296,7 @@ impl Pass<'_> {
                 tracing::error!(disk = %self.disk.id(), left, "cannot repair damaged records yet; the next scrub tries again");
                 return Ok(());
             }
+
             if tried.elapsed() >= TRY_AGAIN {
                 self.mending
                     .run(self.disk, &self.scrubber.coordinator)
@@ -292,13 +311,15 @@ impl Pass<'_> {
     /// how many such places stay because their segment also holds a damaged chunk that no other disk has.
     async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
-        /// Give up on emptying the segments after this many pieces without progress.
+        /// Give up on emptying the segments after this many steps of compaction without progress.
         const IDLE_MAX: u32 = 3;
+
         let counts = self.under_way.pass.counts;
         if counts.found() > 0 {
             // Make log replay start after the damage, whatever happens to the segments.
             self.engine().checkpoint().await?;
         }
+
         let bad_segments = std::mem::take(&mut self.under_way.bad_segments);
         let numbers: BTreeSet<u64> = bad_segments.iter().map(|(number, _)| *number).collect();
         let numbers: Vec<u64> = numbers.into_iter().collect();
@@ -309,12 +330,13 @@ impl Pass<'_> {
                 .engine()
                 .compact_once(self.piece_bytes(PIECE_BYTES))
                 .await?;
-            // Repeating a segment's removals takes pieces that neither copy nor free anything.
+            // A step that only carries a segment's deletion records forward reports no bytes, so check `has_more` too.
             let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
             idle = if is_busy { 0 } else { idle + 1 };
             self.show();
             self.pace(report.bytes_copied).await;
         }
+
         let unrecoverable = self.mending.unrecoverable(self.disk);
         let (mut pinned, mut stuck) = (0, BTreeSet::new());
         for (number, places) in bad_segments {

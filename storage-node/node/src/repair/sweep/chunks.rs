@@ -1,4 +1,4 @@
-//! Has each of two replicas fetch the chunks that it lacks and that an owner still names.
+//! Compares the chunks of two replicas, and tells each to fetch those that it lacks and that are still needed.
 
 use super::{DifferingPair, PIECE, Pair, SweepReport, Sweeper, leaf_sets};
 use crate::repair::diff::{Diff, Difference};
@@ -28,6 +28,7 @@ impl Sweeper {
         if mine.is_empty() {
             return Ok(());
         }
+
         let partitions = differing.iter().map(|one| (one.pair.partition, one.pair));
         let pairs: HashMap<PartitionId, Pair> = partitions.collect();
         let mut diff = Diff::new();
@@ -51,6 +52,7 @@ impl Sweeper {
             if !reply.refused.is_empty() {
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
+
             let (mut entries, mut lacking) = (Vec::new(), Vec::new());
             for (chunk, owner) in reply.chunks {
                 let pair = disk
@@ -73,6 +75,7 @@ impl Sweeper {
                 their_after = reply.examined;
                 diff.feed_theirs(entries, reply.examined);
             }
+
             lacking.extend(diff.take().into_iter().filter_map(ChunkDifference::of));
             let lacking = still_named(lacking, &mut owners, report).await;
             self.note(disk, node, &pairs, lacking, report).await;
@@ -81,7 +84,8 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Leaves out the surplus pieces of partitions in which a member is down. Nothing can be trimmed there, and every write adds one.
+    /// Removes from `differing` the leaves that hold only surplus pieces, in partitions where a member is down. Those pieces
+    /// cannot be deleted until the member returns, and every write adds another, so scanning them would be wasted work.
     pub(super) async fn postpone_trims(
         &self,
         layout: &Layout,
@@ -96,6 +100,7 @@ impl Sweeper {
             else {
                 continue;
             };
+
             for Replica { disk, .. } in rule.members() {
                 if let (Entry::Vacant(entry), Some(node)) =
                     (is_up.entry(disk), layout.node_of(disk))
@@ -132,6 +137,7 @@ impl Sweeper {
                 for_them.push((pair.theirs, one.chunk, one.owner));
             }
         }
+
         if for_them.is_empty() {
             return;
         }
@@ -146,14 +152,15 @@ impl Sweeper {
 struct ChunkDifference {
     chunk: ChunkRef,
     owner: ChunkOwner,
-    /// Whether this disk is in order, so that the other side has to act.
+    /// `true` if the other replica has to repair this chunk, and `false` if this disk has to.
     is_here: bool,
 }
 
 impl ChunkDifference {
     fn of(difference: Difference<ChunkId, (ChunkRef, ChunkOwner)>) -> Option<Self> {
         let is_here = difference.mine.is_some();
-        // If both sides have it, the same id means the same chunk, whatever a damaged record says.
+        // Ignore a chunk that both sides list with different metadata. The same id means the same chunk, whatever a damaged
+        // record says.
         let (chunk, owner) = difference.mine.xor(difference.theirs)?;
         Some(Self {
             chunk,
@@ -165,11 +172,11 @@ impl ChunkDifference {
 
 /// What a listed chunk or piece means for a comparison.
 enum ListedChunk {
-    /// Both sides should hold something of the chunk with this id.
+    /// Both replicas should hold the chunk with this id, or their own pieces of it.
     Shared(ChunkId),
-    /// This disk holds it, but it does not belong in its slot.
+    /// This disk holds a piece that does not belong on it.
     Surplus,
-    /// Another comparison covers it.
+    /// The piece is checked when another pair of members is compared.
     Unrelated,
 }
 

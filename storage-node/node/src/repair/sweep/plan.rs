@@ -1,7 +1,7 @@
 //! Decides what a disk compares in a sweep, and with whom. Pure.
 //!
-//! In each partition, a disk compares with the next member in the layout's row, so the comparisons form a ring: some member finds
-//! every difference, and two disks that have lost the others still compare.
+//! In each partition, a disk compares itself with the next member in the layout, so the comparisons form a ring. Every
+//! difference is then found by some member, and if one of three disks is down, the other two still compare.
 //!
 //! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of partitions,
 //! and a sweep skips a stripe if it was equal and neither count has moved since.
@@ -21,11 +21,12 @@ pub(super) struct Pair {
     pub(super) epoch: Epoch,
     pub(super) mine: Replica,
     pub(super) theirs: Replica,
-    /// In a pool: the slots of the two, in that order.
+    /// For an erasure-coded partition, the slots of `mine` and of `theirs`.
     pub(super) slots: Option<(PoolSlot, PoolSlot)>,
 }
 
-/// A disk's comparisons in one layout, and which of them found the replicas equal. Safe to lose.
+/// Which disks a disk compares itself with under one layout, and which partitions were equal last time. Losing the plan only
+/// causes extra comparisons.
 pub(crate) struct Plan {
     layout: (Era, u64),
     pub(super) neighbours: BTreeMap<DiskId, Neighbour>,
@@ -41,11 +42,12 @@ pub(super) struct Neighbour {
 #[derive(Default)]
 struct Stripe {
     partitions: Vec<PartitionId>,
-    /// Set if the last comparison found all of them equal.
+    /// Both disks' change counts at the last comparison, if that found all of these partitions equal.
     equal_at: Option<Stamp>,
 }
 
-/// Changes whenever a stripe changes on either disk.
+/// The start-up id and change count of each of two disks, for one stripe (group of partitions). It changes whenever that stripe
+/// changes on either disk.
 type Stamp = [(BootId, u64); 2];
 
 /// The change counts of two disks. They must be read before the comparison, so that a write during it counts as a later change.
@@ -62,7 +64,7 @@ impl Counts {
 }
 
 impl Plan {
-    /// The `earlier` plan if it was made for this layout, or else a new one in which everything is due.
+    /// Returns the `earlier` plan if it was made for this layout. Otherwise returns a new plan that compares every partition.
     pub(crate) fn of(disk: DiskId, layout: &Layout, earlier: Option<Self>) -> Self {
         let kept = earlier.filter(|plan| plan.layout == place(layout));
         kept.unwrap_or_else(|| Self {
@@ -71,7 +73,7 @@ impl Plan {
         })
     }
 
-    /// The number of partitions, whether they are due or not.
+    /// Returns the number of partitions in the plan, including those that a sweep can skip.
     pub(crate) fn partition_count(&self) -> usize {
         let neighbours = self.neighbours.values();
         neighbours.map(Neighbour::partition_count).sum()
@@ -96,7 +98,8 @@ impl Neighbour {
         partitions.into_iter().filter_map(pair).collect()
     }
 
-    /// Notes that the pairs that were due at `counts` are equal, except in the partitions given.
+    /// Records that all partitions but those in `except` were equal at `counts`, so that sweeps can skip them until the counts
+    /// change.
     pub(super) fn note_equal(
         &mut self,
         counts: &Counts,
@@ -153,8 +156,8 @@ fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pai
     })
 }
 
-/// The member of a row on the disk with that index, and the member that follows it. New members come last in the ring. They are
-/// still copying, so comparing with them is meaningless.
+/// Returns the member on the disk with index `disk`, and the next member, with which it compares. New members come last in the
+/// ring, and are not compared because they are still copying. So during a move, the last old member may have no partner.
 fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
     let settled = row.deciders();
     let at = settled.iter().position(|member| member.disk == disk)?;

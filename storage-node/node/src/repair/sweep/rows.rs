@@ -27,6 +27,7 @@ impl Sweeper {
         if mine.is_empty() {
             return Ok(());
         }
+
         let mut diff = Diff::new();
         let (mut my_after, mut their_after): (Option<RowKey>, Option<RowKey>) = (None, None);
         while !diff.is_done() {
@@ -42,9 +43,10 @@ impl Sweeper {
                 self.ask(node, request).await?
             };
             if !reply.refused.is_empty() {
-                // The layout has changed: rows that one side omits must not look absent.
+                // The layout has changed. Stop, because the rows of a refused partition would look as if they were missing.
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
+
             let entries = reply.rows.into_iter().map(|(key, partition, ballot)| {
                 let order = row_order_key(&key);
                 (order, (key, partition, ballot))
@@ -57,6 +59,7 @@ impl Sweeper {
                 their_after = reply.examined;
                 diff.feed_theirs(entries, examined);
             }
+
             self.mend_each(disk, diff.take(), scope, report).await;
             tokio::time::sleep(self.pace.pause).await;
         }
@@ -78,6 +81,7 @@ impl Sweeper {
                 .covers(newest.2.time.ms(), now_ms, &self.pace)
                 .then_some((newest.0, newest.1))
         });
+
         let mended = stream::iter(rows)
             .map(|(row, partition)| async move {
                 let held = disk.generation_of(row.bucket);
@@ -87,6 +91,7 @@ impl Sweeper {
             .buffer_unordered(self.pace.rows_at_once)
             .collect::<Vec<_>>()
             .await;
+
         for mended in mended {
             match mended {
                 Ok(RepairOutcome::Whole) => report.rows_mended += 1,

@@ -14,7 +14,7 @@ use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{Request, Response, STRIPES};
 use ringfort_wire::transport::BoxFuture;
 
-/// Partitions in each stripe, and in all.
+/// The number of partitions in each stripe (group with one change count).
 const STRIPE: usize = 2;
 const ALL: usize = STRIPE * STRIPES;
 
@@ -33,11 +33,11 @@ enum Fault {
     Restarted,
     DigestsLost,
     NotVoting,
-    /// It stores a row right after it has answered with its digests.
+    /// The neighbour stores a row right after it has answered with its digests.
     LateWrite(DiskReplica),
 }
 
-/// The way to the neighbour. Scans fail, so nothing is ever mended.
+/// The transport to the neighbour. It fails all scans, so differences are found but never repaired.
 struct Link {
     cluster: Cluster,
     fault: Mutex<Option<Fault>>,
@@ -261,7 +261,8 @@ fn a_write_under_way_is_no_difference_and_a_missed_one_is() {
     let look = |mine: &[[u8; 16]], theirs: &[[u8; 16]]| {
         Excess::of(&digest(mine), &digest(theirs)).expect("sums of 32 leaves")
     };
-    // The other side lacks `missed`; `new` has reached this side first, later `newer` the other.
+    // The other replica permanently lacks `missed`. `new` and `newer` are writes in progress: `new` reaches this replica first,
+    // and `newer` the other.
     let first = look(&[missed, old, new], &[old]);
     let second = look(&[missed, old, new], &[old, new, newer]);
     let lasting = second.leaves_as_before(&first);

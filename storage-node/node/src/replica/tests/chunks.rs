@@ -1,4 +1,4 @@
-//! Which chunks a replica keeps, misses and names.
+//! Tests how a replica stores and lists chunks, and notices missing ones.
 
 use super::*;
 use ringfort_engine::CachePolicy;
@@ -40,10 +40,12 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
             CachePolicy::Keep,
         )
     };
+
     store(stored, list).await.unwrap();
     store(named[0], Payload::from_static(b"body"))
         .await
         .unwrap();
+
     let mut state = KeyState::decode(&state(ballot(1), 8)).unwrap();
     state.head.as_mut().unwrap().body = BodyPlace::external_list(vec![stored], None);
     let request = AcceptRequest {
@@ -55,13 +57,14 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
     };
     let accepted = rig.replica.accept(request, Payload::new()).await;
     assert_eq!(accepted.unwrap(), AcceptReply::Accepted);
-    // The note follows the acknowledgement.
+    // The chunk list may be queued only after the Accept is acknowledged, so wait for it.
     for _ in 0..100_000 {
         if rig.replica.inner.missing.lists_waiting() > 0 {
             break;
         }
         tokio::task::yield_now().await;
     }
+
     assert_eq!(rig.replica.inner.missing.count(), 0);
     let transport = ringfort_wire::local::LocalTransport::new();
     let layout = layout(rig.replica.id());
@@ -69,7 +72,8 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
     assert_eq!(rig.replica.inner.missing.count(), 1);
 }
 
-/// On a disk that is busy it takes long to say what chunks are. Whoever asks gets what there is time for, and goes on there.
+/// Reading the chunks' metadata is slow on a busy disk. A scan returns what it could read in time, and the caller resumes from
+/// there.
 #[tokio::test]
 async fn a_slow_disk_names_its_chunks_in_small_pieces() {
     let rig = Rig::with(EngineOptions {
@@ -96,6 +100,7 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
             .await
             .unwrap();
     }
+
     let (mut after, mut named, mut pieces) = (None, Vec::new(), 0);
     loop {
         let request = ScanChunksRequest {
@@ -141,6 +146,7 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
             owner: BodyOwner::Upload(ringfort_types::id::UploadId([0; 16])),
         },
     };
+
     let other = Payload::from_static(b"chunk of bytez");
     let error = rig
         .replica
@@ -148,12 +154,14 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
         .await
         .unwrap_err();
     assert_eq!(error.code, NodeErrorCode::DigestMismatch);
+
     let stored = rig
         .replica
         .store_chunk(request, data.clone(), CachePolicy::Keep)
         .await
         .unwrap();
     assert_eq!(stored, StoreChunkReply::Stored);
+
     let rig = rig.crash().await;
     let fetch = FetchChunkRequest {
         to: rig.to(),
@@ -163,7 +171,7 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
         from: 6,
         len: 2,
     };
-    // It is not sealed, so it must not leave TLS.
+    // The chunk is not encrypted, so it must not be served by the request that may bypass TLS.
     let sealed = rig.replica.fetch_sealed_chunk(fetch.clone().into()).await;
     assert_eq!(
         sealed,

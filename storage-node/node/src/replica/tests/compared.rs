@@ -1,4 +1,4 @@
-//! What a disk says of a listing that another one has shown.
+//! Tests how a disk compares another replica's listing with its own rows.
 
 use super::*;
 use ringfort_ring::placement;
@@ -22,7 +22,7 @@ fn shard_of(key: &ObjectKey) -> Shard {
     placement::shard_of(key.as_bytes(), SHARDS)
 }
 
-/// What the disk itself shows before a key.
+/// Lists the disk's keys before `up_to`, and returns a digest for each shard.
 async fn shown(rig: &Rig, list: &ListRequest, up_to: Option<&str>) -> Vec<ShownDigest> {
     let page = list::list(std::slice::from_ref(&rig.replica), list.clone());
     let ListReply::Page { entries, .. } = page.await.unwrap() else {
@@ -72,6 +72,7 @@ async fn only_the_shards_that_differ_are_shown() {
     for name in names.iter().map(String::as_str).chain(["z/1", "z/2"]) {
         rig.accept(name, claim(ballot(1)), "x").await;
     }
+
     for delimiter in [None, Some("/")] {
         for what in [ListWhat::Objects, ListWhat::Uploads, ListWhat::Versions] {
             for up_to in [None, Some("k30")] {
@@ -89,22 +90,25 @@ async fn only_the_shards_that_differ_are_shown() {
             }
         }
     }
+
     let list = request(&rig, None);
     let before = CompareListRequest {
         shown: shown(&rig, &list, Some("k30")).await,
         list,
         up_to: Some(b"k30".to_vec()),
     };
-    // What lies behind the end does not count.
+    // A change at or after `up_to` is ignored.
     rig.accept("k30", claim(ballot(2)), "x").await;
     assert_eq!(compare(&rig, before.clone()).await.0, []);
+
     rig.accept("k20", claim(ballot(2)), "x").await;
     let shard = shard_of(&row("k20").key);
     let of_shard = |name: &&String| shard_of(&row(name).key) == shard;
     let expected: Vec<String> = names[..20].iter().filter(of_shard).cloned().collect();
     let differing = (vec![shard], expected, None);
     assert_eq!(compare(&rig, before.clone()).await, differing);
-    // Of a part nothing can be said.
+
+    // A walk that stops early cannot prove any shard equal, so all are reported as differing.
     let mut short = before;
     short.list.examine_limit = 3;
     let (differing, shown, examined_to) = compare(&rig, short).await;
@@ -151,6 +155,7 @@ async fn a_page_of_two_disks_shows_every_key_that_it_has_passed() {
                 .await;
         }
     }
+
     let disks = rigs.each_ref().map(|rig| rig.replica.clone());
     let mut list = request(&rigs[0], None);
     list.shards[2..].copy_from_slice(&request(&rigs[1], None).shards[2..]);

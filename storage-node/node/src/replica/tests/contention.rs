@@ -1,4 +1,4 @@
-//! Prepares that compete for one register. Time stands still, so no hold ends unless a test lets it.
+//! Tests Prepares that compete for one key. The clock is paused, so a waiting Prepare times out only if a test advances it.
 
 use super::*;
 use futures_util::FutureExt as _;

@@ -14,14 +14,16 @@ async fn a_full_disk_says_so_at_prepare_and_takes_deletes_and_repair() {
         PrepareReply::Refused(refusal) => panic!("{refusal:?}"),
     };
     assert!(!is_full("k", ballot(1)).await);
+
     rig.disk
         .set_capacity(Some(rig.disk.used_bytes() + (48 << 20)));
-    // A new segment asks what is free.
+    // Fill a segment, because the engine measures free space when it starts a new one.
     for at in 2..5 {
         let body = "b".repeat(600 << 10);
         rig.accept("probe", claim(ballot(at)), &body).await;
     }
     assert!(is_full("k", ballot(5)).await);
+
     let new = Claim {
         born: Some(Timestamp::from_ms(START_MS)),
         ..claim(ballot(6))
@@ -44,7 +46,8 @@ async fn a_full_disk_says_so_at_prepare_and_takes_deletes_and_repair() {
     assert_eq!(repaired.unwrap(), AcceptReply::Accepted);
 }
 
-/// Weights follow it: equal disks are equal, whenever their nodes joined.
+/// A disk's weight in the layout follows its size. Equal disks must get equal weights, however full they were when their nodes
+/// joined.
 #[tokio::test]
 async fn a_disk_is_as_large_as_its_file_system_whatever_lies_on_it() {
     let rig = Rig::with(options()).await;
@@ -53,7 +56,7 @@ async fn a_disk_is_as_large_as_its_file_system_whatever_lies_on_it() {
     assert_eq!(rig.replica.status().total_bytes, 1 << 30);
 }
 
-/// What a full disk misses is read by the others each time that it asks: it does not ask.
+/// A full disk must not fetch its missing chunks, because the other replicas would read and send them in vain each time.
 #[tokio::test]
 async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     let rig = Rig::with(EngineOptions {
@@ -66,8 +69,9 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     let chunk = ringfort_types::id::ChunkId([9; 16]);
     rig.replica.note_rotten_chunk(chunk);
     let room_for = |bytes| rig.disk.set_capacity(Some(rig.disk.used_bytes() + bytes));
+
     room_for(31 << 20);
-    // What was known to be free before is asked anew by whoever writes.
+    // Refresh the engine's cached free space, as a write would.
     assert!(rig.replica.engine().free_bytes_now() < 32 << 20);
     let limiter = ringfort_jobs::RateLimiter::default();
     let fetched = rig
@@ -75,6 +79,7 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
         .fetch_missing(transport.as_ref(), &layout, &limiter);
     assert!(!fetched.await);
     assert_eq!(rig.replica.inner.missing.count(), 1);
+
     // The upper half of the reserve is for repair.
     room_for(40 << 20);
     rig.replica.engine().probe(false).await.unwrap();
@@ -82,6 +87,6 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
         .replica
         .fetch_missing(transport.as_ref(), &layout, &limiter);
     assert!(fetched.await);
-    // Nobody else holds the partition: it is nowhere.
+    // The partition has no other member, so the chunk cannot be fetched and leaves the queue.
     assert_eq!(rig.replica.inner.missing.count(), 0);
 }

@@ -1,4 +1,4 @@
-//! What a replica says of tombstones, what a floor and a birth bound refuse from then on, and what a drop removes.
+//! Tests how a replica reports and drops tombstones, and which old writes it refuses after its floor or birth bound has risen.
 
 use super::*;
 use futures_util::FutureExt;
@@ -105,6 +105,7 @@ async fn a_tombstone_counts_as_held_only_at_its_ballot_and_with_nothing_behind_i
     assert!(poll!(&mut buried).is_pending());
     rig.replica.engine().step();
     buried.await;
+
     let held = rig
         .survey(&[
             ("k", ballot(5)),
@@ -120,7 +121,8 @@ async fn a_tombstone_counts_as_held_only_at_its_ballot_and_with_nothing_behind_i
         Holding::Older,
     ];
     assert_eq!(held, expected);
-    // An Accept on its way: polled once, it has its place in the log and is not decided.
+
+    // Poll an Accept once, so that it is queued in the log but not durable yet.
     let next = rig.accept("k", claim(ballot(7)), "x");
     tokio::pin!(next);
     assert!(futures_util::poll!(&mut next).is_pending());
@@ -167,9 +169,10 @@ async fn a_floor_refuses_prepare_accept_and_replay_also_after_a_crash() {
         rig.raise_floor(ballot(9)).await.unwrap(),
         RaiseFloorReply::Raised
     );
+
     let rig = rig.crash().await;
     rig.pass_ms(5_000);
-    // A register that was never written is below it as well: the floor is the partition's.
+    // The floor applies to the whole partition, including a key that was never written.
     for name in ["k", "other"] {
         let prepared = rig.prepare(name, claim(ballot(9))).await;
         assert_eq!(refusal(prepared), Reason::Floor);
@@ -178,10 +181,12 @@ async fn a_floor_refuses_prepare_accept_and_replay_also_after_a_crash() {
         let written = rig.accept(name, new(ballot(8), 8), "x").await;
         assert_eq!(reason(written), Reason::Floor);
     }
-    // What it holds already it acknowledges again.
+
+    // A write that the replica has already stored is acknowledged again, even below the floor.
     rig.bury("k", ballot(5)).await;
     promised(rig.prepare("k", claim(ballot(20_000))).await);
-    // It only rises.
+
+    // A request for a lower floor changes nothing.
     rig.raise_floor(ballot(2)).await.unwrap();
     let prepared = rig.prepare("other", claim(ballot(9))).await;
     assert_eq!(refusal(prepared), Reason::Floor);
@@ -195,7 +200,7 @@ async fn a_floor_never_comes_near_the_clock() {
     rig.pass_ms(AGE_MS);
     rig.raise_floor(ballot(0)).await.unwrap();
     rig.raise_floor(ballot(1)).await.unwrap_err();
-    // Nor can a collector whose clock is ahead put one where no ballot has been.
+    // A collector whose clock is ahead cannot set a floor in the future either, beyond all ballots that were used.
     rig.raise_floor(ballot(100 * AGE_MS)).await.unwrap_err();
 }
 
@@ -205,6 +210,7 @@ async fn a_drop_takes_exactly_the_ballot_named_and_only_below_a_floor() {
     rig.bury("k", ballot(5)).await;
     let refused = rig.drop_row("k", ballot(5), 1).await;
     assert!(matches!(refused, DropRowsReply::Refused(refusal) if refusal.reason == Reason::Floor));
+
     rig.pass_ms(20_000);
     rig.raise_floor(ballot(5)).await.unwrap();
     let other = rig.drop_row("k", ballot(4), 1).await;
@@ -215,11 +221,13 @@ async fn a_drop_takes_exactly_the_ballot_named_and_only_below_a_floor() {
         DropRowsReply::Dropped(1)
     );
     assert_eq!(rig.holds("k"), None);
-    // The delayed Accept of what was deleted, and its replay, find nothing to come back to.
+
+    // Neither a delayed write nor a repair can bring the dropped row back.
     for late in [new(ballot(3), 3), claim(ballot(3)), claim(ballot(5))] {
         let reply = rig.accept("k", late, "x").await;
         assert_eq!(reason(reply), Reason::Floor);
     }
+
     let rig = rig.crash().await;
     rig.pass_ms(5_000);
     assert_eq!(rig.holds("k"), None);
@@ -241,7 +249,7 @@ async fn what_is_written_between_look_and_drop_stays() {
     rig.bury("k", ballot(5)).await;
     assert_eq!(rig.survey(&[("k", ballot(5))]).await, [Holding::Same]);
     rig.pass_ms(20_000);
-    // On its way to disk when the drop comes.
+    // Start a write to the key before the drop, without waiting for it.
     let _ = rig.accept("k", claim(ballot(19_000)), "new").now_or_never();
     rig.raise_floor(ballot(5)).await.unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! What one disk shows of a listing, and where its pages end.
+//! Tests which entries one disk lists, and where its pages end.
 
 use super::*;
 use ringfort_types::id::UploadId;
@@ -51,6 +51,7 @@ async fn a_listing_folds_prefixes_shows_the_dead_and_says_how_far_it_looked() {
         rig.replica.accept(dead, Payload::new()).await.unwrap(),
         AcceptReply::Accepted
     );
+
     let all = names(&rig, list_request(&rig, "", None, 100)).await;
     assert_eq!(all.0, ["a", "a/", "a//b", "a/b", "-b/1", "b/2", "c"]);
     assert_eq!(all.1, None);
@@ -58,12 +59,14 @@ async fn a_listing_folds_prefixes_shows_the_dead_and_says_how_far_it_looked() {
     assert_eq!(folded.0, ["a", "a/>a/", "-b/1", "b/>b/2", "c"]);
     let inner = names(&rig, list_request(&rig, "a/", Some("/"), 100)).await;
     assert_eq!(inner.0, ["a/", "a//>a//b", "a/b"]);
+
     let short = names(&rig, list_request(&rig, "", Some("/"), 2)).await;
     assert_eq!(short.0, ["a", "a/>a/"]);
     assert_eq!(short.1, Some(After::Prefix("a/".to_owned())));
     let mut on = list_request(&rig, "", Some("/"), 100);
     on.after = After::Prefix("a/".to_owned());
     assert_eq!(names(&rig, on).await.0, ["-b/1", "b/>b/2", "c"]);
+
     let mut bounded = list_request(&rig, "", None, 100);
     bounded.examine_limit = 3;
     let bounded = names(&rig, bounded).await;
@@ -83,6 +86,7 @@ async fn a_page_of_the_longest_keys_fits_a_frame_and_the_next_goes_on_behind_it(
     for accepted in futures_util::future::join_all(accepts).await {
         assert_eq!(accepted, AcceptReply::Accepted);
     }
+
     let mut request = list_request(&rig, "", None, 100_000);
     let (mut found, mut pages) = (Vec::new(), 0);
     loop {
@@ -155,7 +159,7 @@ async fn store(rig: &Rig, name: &str, ms: u64, change: fn(&mut KeyState)) {
     assert_eq!(reply.unwrap(), AcceptReply::Accepted);
 }
 
-/// The entries of a sparse listing, and how many answers it takes if each examines ten rows.
+/// Lists only the keys with uploads, examining ten rows per request. Returns the entries and the number of requests.
 async fn sparse(rig: &Rig, delimiter: Option<&str>) -> (String, usize) {
     let mut request = list_request(rig, "", delimiter, 100);
     request.what = ListWhat::Uploads;
@@ -201,7 +205,7 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
     assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
     assert_eq!(engine.walk_index(None).await.unwrap(), None);
 
-    // A copy of the index has no lists, like an index of the first release.
+    // A renewed index has no secondary lists at first, like an index of the first release.
     engine.renew_index(None).await.unwrap();
     assert_eq!(sparse(&rig, None).await, (changed.into(), 21));
     while engine.list_once().await.unwrap() {

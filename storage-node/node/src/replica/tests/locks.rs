@@ -1,4 +1,4 @@
-//! Values that end a lock: a replica takes them when its own clock says so.
+//! Tests that a replica accepts a value that ends an object lock only once the lock has expired by the replica's own clock.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn is_locked(reply: &AcceptReply) -> bool {
     matches!(reply, AcceptReply::Refused(refusal) if refusal.reason == Reason::Locked)
 }
 
-/// Whoever asks, and whatever the time of the ballot: an identity round or a replay, which have no birth, too.
+/// The ballot's time makes no difference, and the rule also applies to repairs, which have no `born` time.
 #[tokio::test]
 async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     let rig = Rig::new().await;
@@ -45,7 +45,7 @@ async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     assert_eq!(accepted, AcceptReply::Accepted);
 }
 
-/// What was accepted in time is acknowledged again, even if the clock has been set back since.
+/// A value that was accepted after the lock expired is acknowledged again, even if the clock has been set back since.
 #[tokio::test]
 async fn what_ended_a_lock_in_time_is_acknowledged_again() {
     let rig = Rig::new().await;

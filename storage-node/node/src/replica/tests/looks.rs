@@ -1,9 +1,9 @@
-//! Looks at the index: what is found before a register's lock is taken, and what it counts for under it.
+//! Tests that a row which was looked up before its key was locked is checked again under the lock.
 
 use super::*;
 
-/// What was found before a lock was taken is held against memory under it, and counts for nothing once a checkpoint has taken
-/// changes from there.
+/// An earlier lookup is brought up to date with the changes in memory. Once a checkpoint has moved those changes to the index
+/// file, the lookup has to be repeated.
 #[tokio::test]
 async fn a_row_that_was_found_is_not_taken_for_a_newer_one() {
     let rig = Rig::new().await;

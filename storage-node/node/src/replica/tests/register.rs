@@ -32,7 +32,7 @@ async fn a_lower_ballot_is_refused_by_promise_and_by_accept() {
     );
     let reply = rig.accept("k", claim(ballot(4)), "x").await;
     assert!(matches!(reply, AcceptReply::Refused(refusal) if refusal.past >= ballot(5)));
-    // Another key is another register.
+    // The promise does not affect other keys.
     promised(rig.prepare("other", claim(ballot(4))).await);
 }
 
@@ -49,8 +49,8 @@ async fn the_same_accept_again_is_acknowledged_again() {
     );
 }
 
-/// The later of two may fail at once, on a full disk, while the earlier is being synced. A promise that is given in between
-/// must not pass over the earlier: it is acknowledged in the end.
+/// If two Accepts of a key were queued together, the later could fail at once on a full disk while the earlier is being synced.
+/// A Prepare at that moment would miss the earlier one, although it is acknowledged in the end.
 #[tokio::test]
 async fn an_accept_waits_for_the_one_that_is_on_its_way() {
     let rig = Rig::with(EngineOptions {
@@ -126,8 +126,9 @@ async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again
         AcceptReply::Accepted
     );
     promised(rig.prepare("k", claim(ballot(5))).await);
+
     let rig = rig.crash().await;
-    // The promise is not on disk, and must count: the horizon refuses all that it may cover.
+    // The crash has erased the promise, but the disk still keeps it by refusing all ballots up to its recorded horizon.
     assert_eq!(
         refusal(rig.prepare("k", claim(ballot(4))).await),
         Reason::Horizon
@@ -138,6 +139,7 @@ async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again
         rig.accept("k", claim(ballot(1)), "one").await,
         AcceptReply::Accepted
     );
+
     assert!(rig.replica.horizon_wait_ms() > 0);
     rig.pass_ms(2_000);
     assert_eq!(rig.replica.horizon_wait_ms(), 0);
@@ -149,8 +151,8 @@ async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again
     assert_eq!(body, "one");
 }
 
-/// The control set takes a disk for an old copy of itself that knows of less than it has told. So one flipped bit ended a
-/// healthy disk at its second start.
+/// A disk counts as an old copy of itself if it starts with a lower horizon than it has reported before. One flipped bit must
+/// not make a healthy disk look like that, at the next start or any later one.
 #[tokio::test]
 async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promised() {
     for (slot, writes) in [(0, false), (4_096, false), (0, true), (4_096, true)] {
@@ -174,7 +176,8 @@ async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promise
     }
 }
 
-/// A horizon that went by the disk's own clock would refuse everything for as long as that had been wrong.
+/// The recorded horizon follows the ballots. If it followed a clock that is a day ahead, the disk would refuse normal ballots
+/// for a day after a restart.
 #[tokio::test]
 async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() {
     let rig = Rig::new().await;
@@ -186,14 +189,15 @@ async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() 
     promised(rig.prepare("k", claim(ballot(12_000))).await);
 }
 
-/// A replay of an old value needs no promise, and a copy of the disk from before it must be told from the disk.
+/// A repair writes an old value without a promise. It must still raise the horizon, so that an earlier copy of the disk can be
+/// recognised.
 #[tokio::test(start_paused = true)]
 async fn a_copy_from_before_a_replay_has_a_lower_horizon() {
     let rig = Rig::new().await;
     promised(rig.prepare("k", claim(ballot(100))).await);
     let horizon = &rig.replica.inner.horizon;
     let before = horizon.granted_up_to();
-    // Within a second one is as good as the other.
+    // The horizon is not raised again within a second.
     horizon.show_life(ballot(50).time).await.unwrap();
     assert_eq!(horizon.granted_up_to(), before);
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
@@ -219,7 +223,7 @@ async fn another_identity_of_the_disk_is_no_member() {
     assert_eq!(error.code, NodeErrorCode::NotMember);
 }
 
-/// What rot has taken may be the newest row of a key, and an older one is no answer.
+/// The lost data may include the newest row of a key, and the replica must not answer with an older one.
 #[tokio::test]
 async fn a_replica_that_has_lost_state_does_not_vote_any_more() {
     let rig = Rig::new().await;
@@ -248,6 +252,7 @@ async fn a_raised_generation_fences_what_is_older_for_ever() {
         rig.accept("k", claim(ballot(1)), "x").await,
         AcceptReply::Accepted
     );
+
     let shard = ShardClaim {
         shard: Shard(0),
         partition: PARTITION,
@@ -268,9 +273,11 @@ async fn a_raised_generation_fences_what_is_older_for_ever() {
     assert!(matches!(reply, AcceptReply::Refused(refusal) if refusal.generation == Generation(1)));
     assert!(matches!(rig.read("k", 0).await.0, ReadReply::Refused(_)));
     assert!(matches!(rig.read("k", 1).await.0, ReadReply::Row { .. }));
+
     let rig = rig.crash().await;
     assert!(matches!(rig.read("k", 0).await.0, ReadReply::Refused(_)));
-    // Who shows a higher one teaches it.
+
+    // A read that carries a higher generation raises the replica's generation too.
     assert!(matches!(rig.read("k", 9).await.0, ReadReply::Row { .. }));
     assert!(matches!(rig.read("k", 1).await.0, ReadReply::Refused(_)));
 }

@@ -1,13 +1,13 @@
-//! What answers cost on a disk that seeks, by the simulated disk's own time.
+//! Tests how long requests take on a spinning disk, measured in the simulated disk's own time.
 
 use super::*;
 use ringfort_engine::Mutation;
 use ringfort_engine::testing::{chunk, write};
 use std::time::Duration;
 
-/// A seek behind a long queue.
+/// The time of one seek on a disk with a long queue.
 const SEEK: Duration = Duration::from_millis(100);
-/// Callers wait for five seconds.
+/// The time within which a reply must be ready, given that callers time out after five seconds.
 const IN_TIME: Duration = Duration::from_secs(4);
 const ROWS: usize = 1_000;
 
@@ -15,7 +15,7 @@ fn name(number: usize) -> String {
     format!("{:03}/{number:0200}", number / 10)
 }
 
-/// Rows that are only in the index file, with bodies of 3,000 bytes.
+/// Returns a replica whose rows have to be looked up in the index file. Each has a body of 3,000 bytes.
 async fn cold(index_cache_bytes: usize) -> Rig {
     let rig = Rig::with(EngineOptions {
         index_cache_bytes,
@@ -33,7 +33,7 @@ async fn cold(index_cache_bytes: usize) -> Rig {
         body: vec![7; 3_000].into(),
     });
     write(rig.replica.engine(), rows);
-    // Partitions that hold only chunks must not make those with rows look few.
+    // Add partitions that hold only chunks. They must not make a scan of all rows look like a scan of a small part of the disk.
     write(rig.replica.engine(), (0..16).map(chunk));
     rig.replica.engine().checkpoint().await.unwrap();
     rig

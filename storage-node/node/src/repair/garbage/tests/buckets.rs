@@ -15,7 +15,7 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
         let record = [&[1][..], &bucket.id.0, b"record"].concat();
         cluster.put(BucketRef::SYSTEM, name, &record).await;
     }
-    // A removal that was taken back.
+    // Raise the generation of the live bucket, as a cancelled removal would.
     cluster
         .coordinator()
         .raise(live, Generation(2))
@@ -51,7 +51,7 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
     );
     cluster.pass(AGE + Duration::from_secs(2));
     cluster.collect(3).await;
-    // The live bucket's register, its key's row, and its upload's chunks.
+    // Only the live bucket's record, its key's row and its upload's chunks remain.
     cluster.comes_to_chunks([2; 3]).await;
     assert_eq!(cluster.sizes(), [(2, 2); 3]);
     let key = row(live.id, "k");
@@ -81,7 +81,8 @@ async fn the_objects_of_a_bucket_whose_settings_have_changed_are_not_all_read() 
     assert_eq!(cluster.collect(3).await.rows_buried, 100);
 }
 
-/// A recovery goes on with replicas that have missed the removal of a bucket: it is back, with what clients then write.
+/// A forced recovery may continue with replicas that missed the removal of a bucket. The bucket then exists again, and new
+/// writes to it must not be collected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
     let mut cluster = Collected::new().await;
@@ -109,7 +110,7 @@ async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
     assert_eq!(read.await.unwrap().body, "value");
 }
 
-/// A recovery has lost the system bucket's partition. Every bucket looks removed then, and nobody has removed one.
+/// If a forced recovery loses the partition with the buckets' records, every bucket looks removed although none was.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
     let mut cluster = Collected::new().await;

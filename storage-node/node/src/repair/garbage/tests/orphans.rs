@@ -1,4 +1,4 @@
-//! Chunks and parts that nothing names any more.
+//! Tests the collection of chunks and parts that nothing refers to any more.
 
 use super::*;
 use crate::repair::testing::rot_head_of_sevens;
@@ -20,7 +20,7 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     let key = row(BUCKET.id, "k");
     let put = cluster.propose(BUCKET, &key, &living, named, InlineBody::None);
     put.await.unwrap();
-    // Orphans of a key that holds nothing, and one that is young when the others are old.
+    // Add orphaned chunks for a key without an object, and a write that is still recent when the others have become old.
     let other = BodyOwner::Operation(cluster.coordinator().operation(None).id);
     cluster.store(BUCKET, "never", other, LEN).await;
     let before = cluster.collect(3).await;
@@ -34,17 +34,17 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     assert_eq!((report.chunks_deleted, report.failed), (6, 0));
     assert_eq!(report.chunk_bytes_deleted, 2 * LEN_BYTES);
     cluster.comes_to_chunks([6; 3]).await;
-    // The straggler wakes up: it cannot name what is gone.
+    // The old write finally tries to commit. It must fail, because its chunks are gone.
     let late = state(owner, BodyPlace::chunks(left, None), LEN);
     let late = cluster.propose(BUCKET, &key, &straggler, late, InlineBody::None);
     assert_eq!(late.await, Err(WriteError::TooOld));
-    // The young one can.
+    // The recent write can still commit.
     let on_time = state(young_owner, BodyPlace::chunks(young_list, None), LEN);
     let on_time = cluster.propose(BUCKET, &key, &young, on_time, InlineBody::None);
     on_time.await.unwrap();
 }
 
-/// Going through chunks costs a look at each of them, garbage or not; rows cost little, and have their turn each time.
+/// Scanning chunks costs a read for each, so most passes skip it. Scanning rows is cheap, so every pass does it.
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_rest_between_passes_and_rows_do_not() {
     let mut cluster = Collected::new().await;
@@ -61,7 +61,7 @@ async fn chunks_rest_between_passes_and_rows_do_not() {
     let report = cluster.collect(3).await;
     assert_eq!((report.rows_dropped, report.chunks_deleted), (1, 0));
     cluster.collector.pace.chunks_every = Duration::ZERO;
-    // Each member has its turn, however many passes left the chunks alone.
+    // Each member gets its turn to scan the chunks, however many passes have skipped that scan.
     let report = cluster.collect(3).await;
     assert_eq!((report.chunks_deleted, report.failed), (3, 0));
 }
@@ -87,8 +87,8 @@ impl Transport for Counting {
     }
 }
 
-/// An object of a terabyte has a list of many megabytes, stored as chunks. It is fetched once for all chunks that a disk
-/// asks about, not for each.
+/// The chunk list of a terabyte object takes many megabytes, and is itself stored as chunks. A disk must fetch it once, not
+/// once for each chunk that it checks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_list_is_fetched_once_for_many_chunks() {
     const CHUNKS: u8 = 20;
@@ -96,7 +96,7 @@ async fn a_stored_list_is_fetched_once_for_many_chunks() {
     let owner = BodyOwner::Upload(UploadId([1; 16]));
     let len = usize::from(CHUNKS) * (64 << 10);
     let mut list = cluster.store(BUCKET, "k", owner, len).await;
-    // As long as a list must be to be stored.
+    // Pad the list until it is long enough to be stored as chunks.
     let other = list.chunks[0];
     list.chunks.extend(vec![other; 500]);
     let key = ObjectKey::parse("k").unwrap();
@@ -122,7 +122,7 @@ async fn a_stored_list_is_fetched_once_for_many_chunks() {
     cluster.collector.coordinator = Arc::new(coordinator);
     let report = cluster.collect(1).await;
     assert_eq!((report.chunks_deleted, report.failed), (0, 0));
-    // By each of the three disks; twice where the first replica asked was slow.
+    // Each of the three disks fetches the list once, or twice if the first replica that it asked was slow.
     let fetched = chunks.load(Ordering::SeqCst);
     assert!((1..=6).contains(&fetched), "{fetched}");
 }
@@ -162,7 +162,7 @@ async fn parts_of_an_ended_upload_go_and_those_of_an_open_one_stay() {
     let none = cluster.collect(3).await;
     assert_eq!((none.parts_emptied, none.chunks_deleted), (0, 0));
     cluster.delete(BUCKET, "ended").await;
-    // The gateway has gone with the rest of what it had to do.
+    // The gateway has not cleaned up after the upload, as if it had crashed.
     let some = cluster.collect(3).await;
     assert_eq!((some.parts_emptied, some.chunks_deleted), (1, 2));
     assert!(some.orphans > 0);
@@ -176,7 +176,7 @@ async fn parts_of_an_ended_upload_go_and_those_of_an_open_one_stay() {
     );
 }
 
-/// A disk of 16 TB holds four million chunks and more, and its clients want it too.
+/// A 16 TB disk holds four million chunks or more. Reading them all in one pass would starve its clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_that_are_too_many_for_one_pass_are_the_next_ones() {
     const AT_ONCE: usize = 5;

@@ -26,7 +26,7 @@ async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
         (19, 0, 0)
     );
     assert_eq!(cluster.sizes(), [(1, 0); 3]);
-    // The Accept of a deleted value, delayed for so long, and its replay as repair.
+    // Send a long-delayed Accept of the deleted value, both as a new write and as a repair.
     let layout_row = cluster.layout.rule(first.partition).unwrap();
     for (born, disk) in [None, Some(first.ballot.time)]
         .into_iter()
@@ -58,7 +58,7 @@ async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
                 if refusal.reason == ringfort_ring::register::acceptor::Reason::Floor
         ));
     }
-    // The key is as new.
+    // The key can be written again as usual.
     cluster.put(BUCKET, "k0", b"again").await;
     let key = row(BUCKET.id, "k0");
     let read = cluster.coordinator().read::<KeyState>(BUCKET, &key, true);
@@ -87,7 +87,8 @@ async fn a_member_that_is_away_or_missed_the_delete_keeps_the_tombstones() {
     assert_eq!(cluster.sizes(), [(0, 0); 3]);
 }
 
-/// Where more is deleted than one gathering holds, a pass goes on behind it: what came behind would have its turn never.
+/// If there are more tombstones than fit in one batch, the pass must continue after that batch. Otherwise it might never reach
+/// the later rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_pass_drops_all_tombstones_however_many_there_are() {
     let mut cluster = Collected::new().await;
@@ -102,7 +103,8 @@ async fn one_pass_drops_all_tombstones_however_many_there_are() {
     assert_eq!(cluster.sizes(), [(0, 0); 3]);
 }
 
-/// A node is in maintenance for days. The tombstones of its partitions have to stay; whatever lies behind them has not.
+/// While a node is down, the tombstones of its partitions have to stay. Garbage that comes after them in the scan must still be
+/// collected.
 #[tokio::test(flavor = "multi_thread")]
 async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
     let mut cluster = Collected::new().await;
@@ -111,7 +113,7 @@ async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
         cluster.put(BUCKET, &format!("k{n}"), b"value").await;
         cluster.delete(BUCKET, &format!("k{n}")).await;
     }
-    // Parts lie behind all objects.
+    // The scan reaches the rows of parts only after those of all objects.
     cluster.upload_part(1, "ended", 100 << 10).await;
     cluster.delete(BUCKET, "ended").await;
     cluster.pass(AGE + Duration::from_secs(2));
@@ -122,7 +124,7 @@ async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
     assert_eq!(report.partitions_waiting, 1);
 }
 
-/// Ballots that a wrong date has left a year ahead looked young for a year.
+/// A tombstone that a wrong clock has dated a year ahead must not be kept for that whole year.
 #[tokio::test(flavor = "multi_thread")]
 async fn tombstones_far_ahead_of_the_clock_age_too() {
     let mut cluster = Collected::new().await;

@@ -8,7 +8,7 @@ use ringfort_ring::register::versions::{self, Version};
 const LEN: usize = 1_000;
 
 impl Collected {
-    /// Writes the value that `next` makes of the key `k`, and returns its ballot.
+    /// Applies `next` to the value of the key `k`, writes the result, and returns its ballot.
     async fn change_versions(
         &self,
         next: impl Fn(KeyState, Ballot) -> (KeyState, versions::Change) + Sync,
@@ -59,8 +59,8 @@ fn upload(n: u8) -> BodyOwner {
     BodyOwner::Upload(UploadId([n; 16]))
 }
 
-/// The first write after a fast clock was corrected is born later than the version that it creates. A search that ended at the
-/// time of birth missed that version, and its chunks were deleted.
+/// After a fast clock is corrected, a version can be dated before the start of the write that created it. A search that went
+/// back only to that start would miss the version, and its chunks would be deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_is_older_than_its_operation_keeps_its_chunks() {
     let mut cluster = Collected::new().await;

@@ -1,4 +1,4 @@
-//! Takes the highest ballot of each row, in one pass over all copies in key order.
+//! Merges the rows of restored backups: scans all copies in key order, and keeps the highest ballot of each row.
 
 use super::{Merge, MergeResult, PIECE, Survey, any};
 use futures_util::future::try_join_all;
@@ -26,6 +26,7 @@ impl Merge<'_> {
         // The scan that is furthest behind comes first.
         let mut cursors = BTreeMap::from_iter(scans.keys().map(|disk| ((None, *disk), None)));
         let mut listed: BTreeMap<_, Listed> = BTreeMap::new();
+
         while let Some(((_, disk), after)) = cursors.pop_first() {
             let (wanted, limit) = (scans[&disk].clone(), PIECE);
             let request = ScanRowsRequest {
@@ -43,10 +44,13 @@ impl Merge<'_> {
             if let Some(last) = reply.examined {
                 cursors.insert((Some(row_order_key(&last)), disk), Some(last));
             }
+
             let rest = cursors.keys().next().map(|it| listed.split_off(&it.0));
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
-            // Once a member has merged, a missing row means nothing. So ask again.
+
+            // A row that some copy lacks may have been deleted. That inference is void once any member has merged, so confirm
+            // it with a fresh survey.
             let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
@@ -62,6 +66,7 @@ impl Merge<'_> {
         let is_doubted = |row: &Listed| surveys.iter().all(|it| is_doubted(it, row));
         let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(it)));
         let fetched = try_join_all(Vec::from_iter(fetches)).await?;
+
         let (mut doubted, mut stores) = (Vec::new(), Vec::new());
         for (listed @ (key, id, _), fetched) in rows.iter().zip(fetched) {
             let (Some((mut row, mut body)), Some(to)) = (fetched, self.partitions.get(id)) else {
@@ -74,14 +79,17 @@ impl Merge<'_> {
                 if let Some(aside) = set_aside(key) {
                     let body = std::mem::take(&mut body);
                     self.disk.copy_row(to, aside, row.clone(), body).await?;
-                    // Every member makes the same tombstone.
+                    // Replace the original with a tombstone. Its ballot derives from the row's, so all members write the same
+                    // one.
                     row.accepted = Ballot::last_at(row.accepted.time);
                     row.state = KeyState::default().encode();
                 }
             }
             stores.push(self.disk.copy_row(to, key.clone(), row, body));
         }
-        // The list comes first: a row that is stored no longer shows that this disk lacked it.
+
+        // Record the possibly deleted keys before storing their rows. After a crash, a stored row would hide that this disk had
+        // lacked it.
         let listed = self.disk.start().mark.lock().perhaps_deleted.len();
         if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
@@ -90,7 +98,8 @@ impl Merge<'_> {
         Ok(try_join_all(stores).await.map(drop)?)
     }
 
-    /// The newest copy that can be read; `None` if this disk has it, and nothing is in doubt.
+    /// Fetches the newest readable copy of a row. Returns `None` if there is none, or if this disk already has that copy and
+    /// the row is not suspected of having been deleted.
     async fn fetch(
         &self,
         (key, id, held): &Listed,

@@ -2,14 +2,14 @@
 
 use super::*;
 
-/// A chunk that one member has, and that no manifest names yet: its writer may be about to.
+/// A chunk is copied even if only one member has it and no object refers to it, because its writer may be about to commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unnamed_chunk_is_copied_too() {
     let cluster = Cluster::new().await;
     let (chunk, request) = store_on_the_first(&cluster).await;
     let disk = cluster.disk(0);
     let layout = cluster.take_in(2, joint()).await;
-    // The epoch in which it was acknowledged is over.
+    // The same request is refused now, because its epoch has ended.
     let late = disk
         .store_chunk(request, Bytes::from(vec![9; 5_000]), CachePolicy::Keep)
         .await
@@ -20,7 +20,7 @@ async fn an_unnamed_chunk_is_copied_too() {
     assert!(cluster.disk(3).has_chunk(chunk.id));
 }
 
-/// An acknowledgement in an epoch that is over counts for a majority that is none any more.
+/// An acknowledgement in an old epoch would count towards a majority of members that have since changed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
     let cluster = Cluster::new().await;
@@ -37,7 +37,7 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
             .disk(0)
             .store_chunk(request, data.clone(), CachePolicy::Keep);
         let mut stored = std::pin::pin!(stored);
-        // Its digest is computed on another thread, and mostly is not there yet.
+        // The first poll usually returns while another thread is still computing the digest.
         let begun = futures_util::poll!(&mut stored);
         version += 1;
         let row = stable_on(&[(0, 1), (1, 1), (2, 1)]);
@@ -50,8 +50,8 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
     }
 }
 
-/// A gateway's hint, or a sweep, names a chunk to a member that does not vote yet. If its move is taken back, no sweep and no
-/// collection of garbage of the partition ever comes by there.
+/// A gateway or a sweep may report a missing chunk to a new member that does not vote yet. If the member fetched it and the
+/// move were cancelled, nothing would ever delete that copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     let cluster = Cluster::new().await;
@@ -61,7 +61,7 @@ async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     assert!(!disk.note_chunk(chunk, request.owner.clone()));
     cluster.joiner().join(disk, &layout).await;
     assert!(disk.has_chunk(chunk.id));
-    // A voting member that lacks one does.
+    // A voting member that lacks the chunk does queue it.
     assert!(cluster.disk(1).note_chunk(chunk, request.owner));
 }
 
@@ -72,7 +72,7 @@ async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
     let (chunk, _) = store_on_the_first(&cluster).await;
     rot_nines(&cluster.folder.path().join("d0"));
     let layout = cluster.take_in(2, joint()).await;
-    // While a holder is not heard, it may be the one that can read it.
+    // The move waits while an old member is unreachable, because that member may have an intact copy.
     cluster.transport.remove(node_id(2));
     cluster.joiner().join(cluster.disk(3), &layout).await;
     assert_eq!(cluster.disk(3).learning(&layout).len(), 1);
@@ -82,7 +82,8 @@ async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
     assert!(!cluster.disk(3).has_chunk(chunk.id));
 }
 
-/// The same, and a holder that was not heard is out: it may never be.
+/// The only known copy of a chunk is damaged, and an old member does not answer. That member is out and may never return, so
+/// the move must not wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_out_is_not_waited_for_to_read_what_no_other_can() {
     let cluster = Cluster::new().await;

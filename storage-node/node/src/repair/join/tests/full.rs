@@ -27,10 +27,11 @@ impl Transport for Counting {
     }
 }
 
-/// It tries again and again. Nobody must read and send all chunks for that each time.
+/// A full disk keeps retrying its move. The other disks must not have to read and send all chunks for each attempt.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_asks_for_no_chunk() {
-    // Less free than half of the reserve: no bodies; but more than what compaction needs, so that small rows are taken.
+    // Leave less than half of the reserve free, so that chunks are refused. That is still more than compaction needs, so small
+    // rows are accepted.
     let free = Cluster::new().await.disk(3).engine().free_bytes_now();
     let cluster = Cluster::with_reserve(free / 9 * 20).await;
     cluster.put("large", &vec![7; 25_000]).await;
@@ -45,7 +46,7 @@ async fn a_full_disk_asks_for_no_chunk() {
     };
     joiner.join(cluster.disk(3), &layout).await;
     assert_eq!(chunks.load(Ordering::SeqCst), 0);
-    // Where it lacks nothing it is done.
+    // The partitions without chunks are complete.
     let left = cluster.disk(3).learning(&layout).len();
     assert!((1..=3).contains(&left), "{left}");
 }

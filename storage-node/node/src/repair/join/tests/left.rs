@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Writes return when a majority has the chunks: the others get them a little later.
+/// Waits until the first three disks hold `count` chunks each. A write returns as soon as a majority has its chunks.
 async fn all_have(cluster: &Cluster, count: usize) {
     for index in 0..3 {
         while chunks_of(cluster, index).await.len() < count {
@@ -20,8 +20,8 @@ async fn chunks_of(cluster: &Cluster, index: u16) -> Vec<ringfort_types::id::Chu
         .collect()
 }
 
-/// One old member could not read a chunk, and another had missed it, when the new one copied: the third alone had it, and now
-/// it leaves.
+/// When the new member copied, one old member could not read a chunk and another had never received it. So the only copy is on
+/// the third, which now leaves.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_leaves_hands_over_what_only_it_has() {
     let cluster = Cluster::new().await;
@@ -46,7 +46,7 @@ async fn who_leaves_hands_over_what_only_it_has() {
     let left = leaver.leave(cluster.disk(2), &layout, &joiner);
     assert_eq!(left.await.unwrap().1, 6);
     assert_eq!(cluster.get("large").await, Some(vec![7; 25_000]));
-    // What was deleted meanwhile is not.
+    // Chunks of objects that were deleted meanwhile are not handed over.
     for index in [0, 1, 3] {
         assert_eq!(chunks_of(&cluster, index).await.len(), 3);
     }
@@ -75,7 +75,8 @@ async fn nothing_goes_while_its_new_home_is_not_seen() {
     assert_eq!(left.await.unwrap().1, 3);
 }
 
-/// A majority that has a chunk may have it rotten: who leaves does not rely on that while some member lacks it.
+/// Even if a majority has a chunk, one of those copies may be damaged. So a leaving disk sends the chunk to any member that
+/// lacks it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_leaves_hands_over_what_any_member_lacks() {
     let cluster = Cluster::new().await;

@@ -1,4 +1,4 @@
-//! A new member judges in key order, and fetches in the order of each holder's log.
+//! Tests that a new member decides what to copy in key order, but fetches it in the order of each source disk's log.
 
 use super::*;
 use futures_util::future::join_all;
@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 type Answer = BoxFuture<Result<(Response, Payload), CallError>>;
 type Requests = Arc<Mutex<Vec<(NodeId, Request)>>>;
 
-/// More than a page of a scan, and less than a window.
+/// A number of rows that takes several pages to scan, but fits in one copy window.
 const ROWS: usize = 1_100;
 
-/// Notes every request. The script may answer in the node's place.
+/// A transport that records every request, and lets a script answer instead of the node.
 struct Scripted<S> {
     carried: Arc<LocalTransport>,
     requests: Requests,
@@ -54,7 +54,7 @@ impl Cluster {
         (joiner, requests)
     }
 
-    /// Writes the same rows to the old members, in no order of keys. Returns the order of their logs.
+    /// Writes the same rows to all old members in a shuffled order, and returns the keys in that order.
     async fn scatter(&self, count: usize) -> Vec<RowKey> {
         let names: Vec<_> = (0..count).map(|it| name(it * 7_919 % count)).collect();
         for disk in 0..3 {
@@ -243,7 +243,8 @@ async fn chunks_come_in_the_order_of_the_log() {
     assert_follows(&fetched_chunks(&requests, 0), &log);
 }
 
-/// Up to three requests that began earlier may be sent later.
+/// Asserts that the chunks were fetched in the order of the log. Requests run concurrently, so each may overtake up to three
+/// others.
 pub(super) fn assert_follows(fetched: &[ChunkId], log: &[ChunkId]) {
     assert_eq!(fetched.len(), log.len());
     for (turn, id) in fetched.iter().enumerate() {

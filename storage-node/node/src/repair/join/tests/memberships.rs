@@ -1,11 +1,11 @@
-//! Where a disk sits newly it votes soon, whatever it is copying.
+//! Tests that a disk soon votes in the partitions that it gains, even while it is copying others.
 
 use super::*;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::BoxFuture;
 use tokio::sync::Notify;
 
-/// Holds up whoever goes through another disk's rows: a copy that takes as long as a test likes.
+/// A transport that blocks scans of rows, so that a copy takes as long as the test wants.
 struct Held {
     carried: Arc<LocalTransport>,
     is_reached: Arc<Notify>,
@@ -34,8 +34,8 @@ impl Transport for Held {
     }
 }
 
-/// The layout goes on while a disk copies a batch, for hours where there is much. In partitions that begin to move to it
-/// meanwhile it must vote, or one old member that restarts takes them out of service.
+/// Copying a batch can take hours, and more partitions may start moving to the disk meanwhile. The disk must vote in those, or
+/// the restart of one old member would make them unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_copies_votes_where_it_newly_sits() {
     let cluster = Cluster::new().await;
@@ -80,7 +80,7 @@ async fn a_disk_that_copies_votes_where_it_newly_sits() {
         go_on.send_replace(true);
         second
     };
-    // Only so that the test ends where the disk never votes.
+    // The timeout makes the test fail instead of hanging if the disk never votes.
     let both = async { tokio::join!(joiner.join(disk, &first), meanwhile) };
     let both = tokio::time::timeout(Duration::from_secs(120), both).await;
     let (joined, second) = both.expect("the disk does not vote while it copies");
@@ -94,7 +94,7 @@ fn joint_at(epoch: u64) -> Members {
     moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (3, epoch)])
 }
 
-/// Some partitions move to the fourth disk; the others stay as the first layout has them.
+/// Returns a layout in which the partitions that `moves` selects are moving to the fourth disk.
 fn move_some(cluster: &Cluster, version: u64, moves: impl Fn(PartitionId) -> bool) -> Arc<Layout> {
     let stays = cluster.layout(1, stable_on(&[(0, 1), (1, 1), (2, 1)]));
     let mut layout = Layout::clone(&cluster.layout(version, joint_at(version)));

@@ -1,4 +1,4 @@
-//! One partition of a pool with the code 2+1.
+//! Tests repair in one erasure-coded partition, with two data fragments and one parity fragment.
 
 use super::*;
 use ringfort_erasure::{Fragment, finish_and_encode};
@@ -15,12 +15,12 @@ const FIRST: [(u16, u64); 3] = [(0, 2), (1, 2), (2, 2)];
 struct CodedCluster {
     cluster: Cluster,
     layout: Arc<Layout>,
-    /// No object has this owner.
+    /// The owner of the test's chunks. No object refers to it.
     owner: ChunkOwner,
 }
 
 impl CodedCluster {
-    /// Each of the first three disks has the slot with its index.
+    /// Creates a cluster in which disks 0, 1 and 2 store fragments 0, 1 and 2.
     async fn new() -> Self {
         let cluster = Cluster::new().await;
         let mut layout =
@@ -43,7 +43,7 @@ impl CodedCluster {
         }
     }
 
-    /// Chunks of the partition in the order of their ids: the three fragments, then a whole copy.
+    /// Generates chunks of the partition in id order. Each item has the chunk's three fragments, followed by a whole copy.
     fn chunks(&self) -> impl Iterator<Item = Vec<Fragment>> {
         let placement = self.layout.chunk_placement();
         let ids =

@@ -1,4 +1,5 @@
-//! After a recovery: survivors settle what they differ in, the empty begin, the given up end.
+//! Tests the members after `unsafe-recover`: survivors resolve their differences, empty members start voting, and disks that
+//! were given up stop voting.
 
 use super::*;
 use ringfort_ring::recover::{Loss, begins_empty, recover};
@@ -7,7 +8,7 @@ use ringfort_wire::message::SyncStatusRequest;
 const FIRST: u64 = 1_000_000_000;
 
 impl Cluster {
-    /// Some nodes are lost and given up; those that are left take the new era in.
+    /// Runs a forced recovery that gives up the `lost` nodes, and applies its layout on the others.
     async fn give_up(&self, lost: &[u16]) -> Arc<Layout> {
         let base = self.layouts.borrow().clone().unwrap();
         let loss = Loss {
@@ -26,7 +27,7 @@ impl Cluster {
         layout
     }
 
-    /// The layout after a recovery, in which every row grows from `old` to `new`.
+    /// Returns the layout that follows `recovered`, in which every partition moves from `old` to `new`.
     fn grow(recovered: &Layout, old: &[(u16, u64)], new: &[(u16, u64)]) -> Layout {
         let mut layout = recovered.clone();
         layout.version += 1;
@@ -37,7 +38,8 @@ impl Cluster {
         layout
     }
 
-    /// Disk 3 was to take the place of another one, and had not begun when all holders were lost.
+    /// Starts a move to disk 3, and gives up all old members before that disk has joined. Returns a layout that then adds more
+    /// members.
     async fn leave_a_newcomer(&self) -> Layout {
         self.take_in(2, joint()).await;
         let recovered = self.give_up(&[0, 1, 2]).await;
@@ -52,22 +54,21 @@ impl Cluster {
     }
 }
 
-/// Five replicas of which two are left would be the same: all that are left are a quorum, and the highest of what any of
-/// them holds counts.
+/// This is like two survivors of five replicas. Both are needed for a quorum, so the highest ballot on either of them wins.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_only_one_of_two_survivors_holds_is_kept_and_copied() {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..20).await;
-    // The last survivor misses some; the other one has them.
+    // One survivor misses some writes, which the other survivor has.
     cluster.transport.remove(node_id(2));
     fill(&cluster, 20..40).await;
     cluster.wake(2);
-    // As a recovery leaves a row of five: two of them.
+    // Leave only the two survivors as members, as a forced recovery would.
     let pair = stable_on(&[(1, 1), (2, 1)]);
     cluster.take_in(FIRST, pair).await;
     cluster.transport.remove(node_id(0));
     check(&cluster, 0..40).await;
-    // A third is made of them.
+    // Add a third member, which copies from the two.
     let growing = moving_from(&[(1, 1), (2, 1)], &[(1, 1), (2, 1), (3, FIRST + 1)]);
     let layout = cluster.take_in(FIRST + 1, growing).await;
     for index in [1, 2, 3] {
@@ -96,7 +97,7 @@ async fn one_survivor_goes_on_with_all_that_it_has() {
 async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had() {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..20).await;
-    // It was a member once, and something of that is left.
+    // Make disk 3 a member for a while, so that it has rows left from that time.
     let layout = cluster.take_in(2, joint()).await;
     cluster.joiner().join(cluster.disk(3), &layout).await;
     cluster
@@ -110,7 +111,7 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
         assert_eq!(members.len(), 1);
         assert!(begins_empty(members[0].joined));
     }
-    // Before it has begun it has no vote; a key that it once held does not come back.
+    // The disk does not vote until it has joined, and its rows from the earlier membership must not reappear.
     let key = row("k001");
     let early = cluster.coordinator.read::<KeyState>(BUCKET, &key, true);
     assert!(early.await.is_err());
@@ -124,7 +125,8 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
     check(&cluster, 20..30).await;
 }
 
-/// docs/internals/design/moves.md: with no majority of others left it comes back only by a recovery, as it reads.
+/// A replica that has lost state, and has no majority of others to copy from, returns only through a forced recovery. It then
+/// keeps the rows that it can read (docs/internals/design/moves.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     let cluster = Cluster::new().await;
@@ -157,14 +159,14 @@ async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     check(&cluster, 0..20).await;
 }
 
-/// It comes back, and a row that the recovery has left alone still names it. It must not vote, and must not let go what may
-/// be the last copy.
+/// A disk that was given up comes back, and is still listed in a partition that the recovery did not change. It must not vote
+/// there, and must not delete what may be the last copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has() {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..20).await;
     let layout = cluster.give_up(&[0]).await;
-    // A majority was left: nothing was touched.
+    // The partition still had a majority, so the recovery did not change it.
     assert_eq!(layout.rows[0].epoch, Epoch(1));
     check(&cluster, 0..20).await;
     let returning = cluster.disk(0);
@@ -182,7 +184,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
         wants_body: false,
     };
     assert!(returning.read(request).await.is_err());
-    // Durably: not by a layout from before either.
+    // The vote has ended durably: even a layout from before the recovery does not bring it back.
     let before = cluster.layout(1, stable_on(&[(0, 1), (1, 1), (2, 1)]));
     returning.adopt_layout(&before).await.unwrap();
     let lost = returning.engine().partition(PartitionId(0));
@@ -201,7 +203,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
     assert_eq!(returning.left_behind(&without), []);
 }
 
-/// Else a status counts it as a copy, and a recovery as a vote.
+/// Otherwise the cluster's status would count the lost replica as a copy, and a forced recovery would count it as a vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     let cluster = Cluster::new().await;
@@ -227,8 +229,8 @@ async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     assert_eq!(status(1).await.lost, []);
 }
 
-/// It was to take part in a move and had not begun when the others were lost. A survivor knows what was deleted since it was
-/// a member once.
+/// A former member was about to rejoin when other members were lost. It must discard its old rows, because only the surviving
+/// member knows what has been deleted since.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_a_survivor() {
     let cluster = Cluster::new().await;
@@ -249,7 +251,8 @@ async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_
     check(&cluster, 0..20).await;
 }
 
-/// Nobody waits for a recovered member to begin before its row moves, and the move cannot go on without its vote.
+/// After a forced recovery, a partition may start moving before its member has begun to vote. The member must still begin,
+/// because the move needs its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_begins_although_its_row_already_moves() {
     let cluster = Cluster::new().await;
@@ -282,7 +285,8 @@ async fn a_recovered_member_begins_although_another_recovery_has_followed() {
     assert!(cluster.begin(3, &later).await > 0);
 }
 
-/// It may see its row move between looking for partitions to begin and looking for those to adopt.
+/// A partition may start moving just after its recovered member has checked where to begin voting. The member must not then
+/// join like a newcomer, which would delete its rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     let cluster = Cluster::new().await;
@@ -290,23 +294,25 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     cluster.transport.remove(node_id(0));
     fill(&cluster, 0..20).await;
     cluster.wake(0);
-    // As a recovery leaves a row in which all identities had ended: each member goes on as it reads.
+    // A forced recovery leaves these join epochs if all members had lost state. Each member then keeps the rows that it can
+    // read.
     let old = [(0, FIRST - 1), (1, FIRST - 1), (2, FIRST - 1)];
     let new = [old[0], old[1], old[2], (3, FIRST + 1)];
     let recovered = cluster.layout(FIRST, stable_on(&old));
     let mut growing = Cluster::grow(&recovered, &old, &new);
-    // This keeps it from beginning.
+    // Keep disk 2 from beginning to vote.
     growing.disks[2].given_up = Epoch(FIRST - 1);
     let growing = Arc::new(growing);
     cluster.take_in_all(&growing).await;
-    // The others are a majority to adopt from. Without one, not even a newcomer discards its rows.
+    // Let the other two members vote. Without such a majority, even a newcomer would keep its rows, and the test would prove
+    // nothing.
     for index in [0, 1] {
         assert!(cluster.begin(index, &growing).await > 0, "{index}");
     }
     let (disk, joiner, copying) = (cluster.disk(2), cluster.joiner(), BTreeSet::new());
     let has_row = || disk.engine().row(&row("k001")).unwrap().is_some();
     assert!(has_row());
-    // Not a whole `join`: its copy would bring the row back.
+    // Run only this step of `join`, because the copy would bring a wrongly deleted row back.
     let activated = joiner.activate_memberships(disk, &growing, &copying);
     activated.await.unwrap();
     assert!(has_row());

@@ -1,9 +1,10 @@
-//! Members that stay take over what was raised while they were away, before a set of another size counts them.
+//! Tests that when the number of replicas changes, the members that stay first learn the limits that were raised while they
+//! were down.
 
 use super::*;
 use ringfort_coordinator::WriteError;
 
-/// Shrinks to some of the first three, of which the last was away while a majority raised a generation and a birth bound.
+/// Raises a bucket's generation and the birth bound while disk 2 is down, and then shrinks all partitions to the members `new`.
 async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..8).await;
@@ -30,7 +31,7 @@ async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     cluster
 }
 
-/// A gateway that remembers a bucket as it was before it was removed gets nothing written into it.
+/// A gateway that has not heard of a bucket's removal must not be able to write to that bucket.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -47,7 +48,7 @@ async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     assert!(matches!(written, Err(WriteError::BucketChanged)));
 }
 
-/// What is refused as too old stays refused: its chunks may be gone.
+/// A write that was refused as too old must stay refused, because its chunks may have been deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -57,7 +58,8 @@ async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     }
 }
 
-/// With a minority of the old members there, nobody can say what was raised: it does not count as having copied.
+/// A minority of the old members may not know which limits were raised. So the member that stays is not synced until a majority
+/// answers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stays_waits_for_a_majority_that_says_what_it_missed() {
     let cluster = Cluster::new().await;

@@ -1,4 +1,5 @@
-//! One chunk in a partition whose members fall silent, move, rot and are wiped, while each disk follows the plan.
+//! A model of one erasure-coded chunk. Each disk follows the repair plan, while members stop answering, move, lose pieces and
+//! are wiped.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -17,7 +18,7 @@ use std::sync::LazyLock;
 const PARTITION: PartitionId = PartitionId(1);
 const SPARE_DISKS: u8 = 2;
 
-/// 2+1, 4+2 and 8+3, with one disk on each node.
+/// Layouts with the erasure codes 2+1, 4+2 and 8+3, and one disk on each node.
 static LAYOUTS: LazyLock<[Layout; 3]> = LazyLock::new(|| {
     [(2, 1), (4, 2), (8, 3)].map(|(k, m)| {
         let node = |n: u8| NodeSpec {
@@ -54,7 +55,8 @@ struct Model {
 }
 
 impl Model {
-    /// A write that reached some slots with fragments, and some with whole copies.
+    /// Models the state after a write. The bit masks `fragments` and `wholes` say which slots got their fragment, and which a
+    /// whole copy.
     fn new(code: usize, chunk: PieceId, fragments: u16, wholes: u16) -> Self {
         let (layout, mut pieces) = (LAYOUTS[code].clone(), BTreeSet::new());
         for slot in layout.slots(PARTITION).unwrap().all() {
@@ -106,7 +108,7 @@ impl Model {
         }
     }
 
-    /// Returns the step at which it stopped.
+    /// Makes pieces on the member `own` for as long as the plan asks for them, and returns the plan's final step.
     fn repair_chunk(&mut self, survey: &mut Survey<'_>, own: Replica) -> Step {
         while let Step::Make { piece, from } = survey.next_step(own) {
             let sources: BTreeSet<_> = from.iter().map(|(_, source)| *source).collect();
@@ -120,7 +122,7 @@ impl Model {
         survey.next_step(own)
     }
 
-    /// A disk does what the queue of a member, or the handover of a former one, would do.
+    /// Lets one disk act: a member repairs the chunk, and a former member hands over its pieces.
     fn work(&mut self, disk: usize, down: DiskSet) {
         let (slots, disk) = (
             self.slots(),
@@ -152,7 +154,7 @@ impl Model {
         }
     }
 
-    /// Gives a slot to a disk that is no member, if its join can finish. Otherwise the move is aborted.
+    /// Moves a slot to a spare disk, and returns whether that disk could finish joining. If not, the move is cancelled.
     fn replace(&mut self, index: usize, down: DiskSet) -> bool {
         let old = self.layout.rows[1].wanted().to_vec();
         let (mut new, index) = (old.clone(), index % old.len());
@@ -194,7 +196,8 @@ impl Model {
             || pieces.len() >= self.layout.code_of(PARTITION).unwrap().k()
     }
 
-    /// Whether a reader, who looks for a fragment only in its slot, can do without any one member.
+    /// Whether the chunk stays readable after the loss of any one member, given that readers look for each fragment only in its
+    /// own slot.
     fn survives_a_loss(&self) -> bool {
         let slots = self.slots();
         slots.all().all(|lost| {
@@ -217,7 +220,7 @@ impl Model {
     }
 }
 
-/// About one bit in four.
+/// Generates bit masks in which about one bit in four is set.
 fn few() -> impl Strategy<Value = u16> {
     any::<(u16, u16)>().prop_map(|(a, b)| a & b)
 }
@@ -244,7 +247,7 @@ proptest! {
             match kind {
                 0..4 => model.work(at, down),
                 4..8 => _ = model.replace(at, down),
-                // Rot, or a wiped disk.
+                // One member loses its pieces, through corruption or a wiped disk.
                 _ if was_safe && model.ended.is_empty() => {
                     let slots = model.slots();
                     let victim = slots.old()[at % slots.old().len()].replica;
@@ -281,13 +284,13 @@ fn disks(model: &Model, slots: &[usize]) -> DiskSet {
 
 #[test]
 fn a_join_waits_for_members_that_may_hold_what_it_needs() {
-    // The only two whole copies, or two of five fragments.
+    // The two members that are down hold the only two whole copies, or two of the five fragments.
     for (fragments, wholes, moved) in [(0, 0b11, 0), (0b1_1111, 0, 5)] {
         let mut model = Model::new(1, coded(), fragments, wholes);
         assert!(!model.replace(moved, disks(&model, &[0, 1])));
         assert!(model.replace(moved, disks(&model, &[0])));
     }
-    // Seven of eleven are a majority, but fewer than k.
+    // Seven of eleven members are a majority, but decoding needs eight.
     let mut model = Model::new(2, coded(), 0, 0);
     assert!(!model.replace(0, disks(&model, &[1, 2, 3, 4])));
     assert!(model.replace(0, disks(&model, &[1, 2, 3])));
