@@ -2,6 +2,8 @@
 //!
 //! Each step of MD5 waits for the one before, so a single stream leaves most of a core idle. [`update_together`] fills that time with
 //! the steps of other streams. This is a crate of its own so that every profile can optimise it.
+//!
+//! Use it only for the bodies of uploads. Every other MD5 comes from the crate `md-5`.
 
 mod rounds;
 
@@ -23,7 +25,7 @@ type State = [u32; 4];
 pub struct Md5 {
     state: State,
     len: u64,
-    /// Its first `buffered` bytes are the stream's last, which fill no block yet.
+    /// Holds the last `buffered` bytes of the stream, which do not fill a block yet.
     block: Block,
     buffered: usize,
 }
@@ -72,7 +74,7 @@ impl Md5 {
         std::array::from_fn(|at| words.as_flattened()[at])
     }
 
-    /// Adds to a block that has begun. Returns the other bytes, which start a block.
+    /// Fills up the partial block, if there is one, and hashes it once it is full. Returns the rest of `bytes`.
     fn complete_block<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         if self.buffered == 0 {
             return bytes;

@@ -16,6 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, Method, Request, Response};
+use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use quick_xml::escape::escape;
 use ringfort_http_client::{BodyStream, HttpClient, HttpError};
@@ -69,11 +70,9 @@ impl Payload {
     #[must_use]
     pub fn of(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
-        let mut md5 = ringfort_md5::Md5::default();
-        md5.update(&bytes);
         Self {
             length: bytes.len() as u64,
-            md5: Some(md5.finish()),
+            md5: Some(Md5::digest(&bytes).into()),
             open: Arc::new(move || stream::iter([Ok(bytes.clone())]).boxed()),
         }
     }
@@ -83,7 +82,7 @@ impl Payload {
     /// # Errors
     /// The body's.
     pub async fn md5_of<E>(mut body: BoxStream<'_, Result<Bytes, E>>) -> Result<[u8; 16], E> {
-        let mut md5 = ringfort_md5::Md5::default();
+        let mut md5 = Md5::new();
         while let Some(bytes) = body.try_next().await? {
             for piece in bytes.chunks(256 << 10) {
                 md5.update(piece);
@@ -91,7 +90,7 @@ impl Payload {
                 tokio::task::yield_now().await;
             }
         }
-        Ok(md5.finish())
+        Ok(md5.finalize().into())
     }
 
     /// Sends a signed request with this body. It times out only if nothing moves.

@@ -3,13 +3,13 @@
 //! Promises: a header that asks for encryption takes effect or is refused; a customer's key appears in no `Debug` output and in no
 //! error from here.
 
-use crate::checksum::{ChecksumAlgorithm, Hasher};
 use crate::error::{ErrorCode, S3Error};
 use crate::operation::{Operation, not_implemented};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use http::HeaderMap;
 use http::header::HeaderValue;
+use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -208,9 +208,7 @@ impl CustomerKey {
     }
 
     fn md5(&self) -> String {
-        let mut hasher = Hasher::new(ChecksumAlgorithm::Md5);
-        hasher.update(self.as_bytes());
-        hasher.finish().to_base64()
+        BASE64.encode(Md5::digest(self.as_bytes()))
     }
 
     fn from_headers(

@@ -4,6 +4,7 @@
 //! number of parts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). ETags are stored and compared without
 //! quotes. The `condition` module decides how a match affects a request.
 
+use md5::{Digest as _, Md5};
 use std::fmt;
 
 /// An entity tag without its quotes.
@@ -20,9 +21,8 @@ impl ETag {
     /// The tag of an object assembled from parts with these MD5s, in order.
     #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
-        let mut md5 = ringfort_md5::Md5::default();
-        md5.update(part_md5s.as_flattened());
-        Self(format!("{}-{}", hex::encode(md5.finish()), part_md5s.len()))
+        let md5 = Md5::digest(part_md5s.as_flattened());
+        Self(format!("{}-{}", hex::encode(md5), part_md5s.len()))
     }
 
     /// Creates an ETag from stored text or from a client's XML. Removes surrounding white space and quotes.
@@ -145,7 +145,6 @@ fn unquote(text: &str) -> &str {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use md5::{Digest as _, Md5};
     use proptest::prelude::*;
 
     #[test]

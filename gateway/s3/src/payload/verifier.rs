@@ -20,6 +20,13 @@ pub struct BodyExpectation {
     pub default_checksum: Option<ChecksumAlgorithm>,
 }
 
+impl BodyExpectation {
+    /// Returns the algorithm that the client chose, or else the default.
+    fn checksum_algorithm(&self) -> Option<ChecksumAlgorithm> {
+        self.checksums.algorithm().or(self.default_checksum)
+    }
+}
+
 /// The digests and size of a fully verified body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BodyDigests {
@@ -49,16 +56,17 @@ impl BodyVerifier {
     /// A new verifier.
     #[must_use]
     pub fn new(expectation: BodyExpectation) -> Self {
-        let algorithm = expectation
-            .checksums
-            .algorithm()
-            .or(expectation.default_checksum);
+        let algorithm = expectation.checksum_algorithm();
         let sha256 = expectation
             .sha256
             .map(|_| Hasher::new(ChecksumAlgorithm::Sha256));
-        let is_shared = sha256.is_some() && algorithm == Some(ChecksumAlgorithm::Sha256);
+        let is_computed_anyway = match algorithm {
+            Some(ChecksumAlgorithm::Md5) => true,
+            Some(ChecksumAlgorithm::Sha256) => sha256.is_some(),
+            _ => false,
+        };
         Self {
-            checksum: algorithm.filter(|_| !is_shared).map(Hasher::new),
+            checksum: algorithm.filter(|_| !is_computed_anyway).map(Hasher::new),
             sha256,
             expectation,
             size: 0,
@@ -155,15 +163,12 @@ impl BodyVerifier {
                 .with_extra("CalculatedDigest", BASE64.encode(md5)));
         }
 
-        // There is no `checksum` hasher in two cases: no checksum is wanted, or the `sha256` hasher has already computed it.
-        let wants_checksum = expectation
-            .checksums
-            .algorithm()
-            .or(expectation.default_checksum)
-            .is_some();
-        let checksum = checksum
-            .map(Hasher::finish)
-            .or(sha256.filter(|_| wants_checksum));
+        // An MD5 checksum reuses the digest for the ETag, and a SHA-256 checksum reuses the digest for the signature.
+        let checksum = match expectation.checksum_algorithm() {
+            Some(ChecksumAlgorithm::Md5) => ChecksumValue::from_bytes(ChecksumAlgorithm::Md5, md5),
+            Some(ChecksumAlgorithm::Sha256) if sha256.is_some() => sha256,
+            _ => checksum.map(Hasher::finish),
+        };
         if expectation.checksums.trailer().is_some() && trailing.is_none() {
             return Err(S3Error::new(ErrorCode::MalformedTrailerError));
         }
