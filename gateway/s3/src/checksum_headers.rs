@@ -35,7 +35,7 @@ impl RequestChecksums {
         let declared = declared(headers)?;
         let trailer = announced(headers)?;
         if declared.is_some() && trailer.is_some() {
-            return Err(several());
+            return Err(multiple_checksums());
         }
         let named = declared.as_ref().map(ChecksumValue::algorithm).or(trailer);
         check_sdk_algorithm(headers, named)?;
@@ -163,7 +163,7 @@ fn declared(headers: &HeaderMap) -> Result<Option<ChecksumValue>, S3Error> {
             .and_then(|algorithm| ChecksumValue::parse(algorithm, value.to_str().ok()?))
             .ok_or_else(|| invalid_value(name))?;
         if only.replace(value).is_some() {
-            return Err(several());
+            return Err(multiple_checksums());
         }
     }
     Ok(only)
@@ -180,7 +180,8 @@ pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
     }
 
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let (trailer, named) = (text(TRAILER), text(ALGORITHM));
+    let trailer = text(TRAILER);
+    let named = text(ALGORITHM);
     let names = |value: Option<&str>, algorithm: &str| {
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case(algorithm))
     };
@@ -209,7 +210,7 @@ fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> 
             let algorithm =
                 ChecksumAlgorithm::from_header_name(name.trim()).ok_or_else(unknown_trailer)?;
             if announced.replace(algorithm).is_some() {
-                return Err(several());
+                return Err(multiple_checksums());
             }
         }
     }
@@ -256,7 +257,7 @@ fn invalid_value(header: &str) -> S3Error {
     S3Error::invalid_request(format!("Value for {header} header is invalid."))
 }
 
-fn several() -> S3Error {
+fn multiple_checksums() -> S3Error {
     S3Error::invalid_request(
         "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
     )

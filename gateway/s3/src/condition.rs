@@ -130,7 +130,7 @@ pub fn evaluate_read(
 /// the whole new one (RFC 9110, 13.1.5), or it would splice two objects together. A date in `If-Range` never matches, because two
 /// objects may have been written in the same second.
 #[must_use]
-pub fn range_counts(headers: &HeaderMap, etag: &ETag) -> bool {
+pub fn if_range_matches(headers: &HeaderMap, etag: &ETag) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
         return true;
     };
@@ -406,9 +406,9 @@ mod tests {
     fn a_range_counts_only_for_the_object_that_if_range_names() {
         let counts = |value: &str| {
             let headers = headers(&[("if-range", value)]);
-            range_counts(&headers, &ETag::from_text("a"))
+            if_range_matches(&headers, &ETag::from_text("a"))
         };
-        assert!(range_counts(&HeaderMap::new(), &ETag::from_text("a")));
+        assert!(if_range_matches(&HeaderMap::new(), &ETag::from_text("a")));
         for value in ["\"a\"", "a"] {
             assert!(counts(value), "{value}");
         }

@@ -112,11 +112,9 @@ impl ManagedEncryption {
     fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         let [algorithm, key_id, context, bucket_key] =
             MANAGED.map(|name| single_value(headers, name));
-        let (algorithm, key_id, context) = (
-            algorithm?.map(SseAlgorithm::parse).transpose()?,
-            key_id?,
-            context?,
-        );
+        let algorithm = algorithm?.map(SseAlgorithm::parse).transpose()?;
+        let key_id = key_id?;
+        let context = context?;
         let bucket_key = bucket_key?
             .map(|text| text.to_ascii_lowercase().parse::<bool>())
             .transpose();

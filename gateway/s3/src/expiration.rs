@@ -5,16 +5,19 @@ use crate::time::http_date;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// The value of `x-amz-expiration`.
-pub fn expiration_text(fate: ScheduledExpiry<'_>) -> String {
-    let date = http_date(fate.at_ms);
-    format!(r#"expiry-date="{date}", rule-id="{}""#, rule_id_text(fate))
+pub fn expiration_text(expiry: ScheduledExpiry<'_>) -> String {
+    let date = http_date(expiry.at_ms);
+    format!(
+        r#"expiry-date="{date}", rule-id="{}""#,
+        rule_id_text(expiry)
+    )
 }
 
 /// Returns the rule's id for use in a header. Only quotes and characters that a header cannot hold are percent-encoded. As in S3,
 /// spaces are not.
-pub fn rule_id_text(fate: ScheduledExpiry<'_>) -> String {
+pub fn rule_id_text(expiry: ScheduledExpiry<'_>) -> String {
     const QUOTES: AsciiSet = CONTROLS.add(b'"');
-    utf8_percent_encode(&fate.rule.id, &QUOTES).to_string()
+    utf8_percent_encode(&expiry.rule.id, &QUOTES).to_string()
 }
 
 #[cfg(test)]
@@ -33,12 +36,12 @@ mod tests {
             abort_days: None,
             transitions: Vec::new(),
         };
-        let fate = ScheduledExpiry {
+        let expiry = ScheduledExpiry {
             at_ms: 1_356_048_000_000,
             rule: &rule,
         };
         assert_eq!(
-            expiration_text(fate),
+            expiration_text(expiry),
             r#"expiry-date="Fri, 21 Dec 2012 00:00:00 GMT", rule-id="after %2214%22 days %C3%A9""#
         );
     }

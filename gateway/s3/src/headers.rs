@@ -208,7 +208,7 @@ impl ResponseOverrides {
         let mut overrides = Vec::new();
         for name in STORED {
             let parameter = format!("response-{name}");
-            let Some(value) = query.get_spoken(&parameter) else {
+            let Some(value) = query.get_non_empty(&parameter) else {
                 continue;
             };
             let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
@@ -285,7 +285,7 @@ fn value_of(text: &str) -> HeaderValue {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {
         match u8::try_from(c) {
-            Ok(byte) if byte < b' ' && byte != b'\t' || byte == 0x7f => bytes.push(b' '),
+            Ok(byte) if byte.is_ascii_control() && byte != b'\t' => bytes.push(b' '),
             Ok(byte) => bytes.push(byte),
             Err(_) => bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }

@@ -36,7 +36,7 @@ impl Listen {
                 .ok_or_else(|| S3Error::invalid_argument(unknown, EVENTS, text))
         });
 
-        let ping_s = match query.get_spoken("ping") {
+        let ping_s = match query.get_non_empty("ping") {
             None => PING_S,
             Some(text) => text
                 .parse()
@@ -52,7 +52,7 @@ impl Listen {
             prefix: query.get("prefix").unwrap_or_default().to_owned(),
             suffix: query.get("suffix").unwrap_or_default().to_owned(),
             ping: Duration::from_secs(ping_s),
-            filler: match query.get_spoken("ping") {
+            filler: match query.get_non_empty("ping") {
                 Some(_) => "{\"Records\":null}\n",
                 None => " ",
             },

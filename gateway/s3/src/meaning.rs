@@ -1,11 +1,11 @@
 //! Determines a request's operation and its effective headers. This module does no IO, and does not authenticate.
 
+use super::empty_headers::without_empty_headers;
 use super::error::S3Error;
 use super::headers::check_section_size;
 use super::query::Query;
 use super::query_headers::with_query_headers;
 use super::route::{RoutedRequest, route};
-use super::silent_headers::without_silent_headers;
 use http::HeaderMap;
 use http::header::HOST;
 use http::request::Parts;
@@ -28,8 +28,8 @@ impl ParsedRequest {
     pub fn of(parts: &Parts, base_domains: &[String]) -> Result<Self, S3Error> {
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         let merged = with_query_headers(&parts.headers, &query)?;
-        let spoken = without_silent_headers(merged.as_ref().unwrap_or(&parts.headers));
-        let headers = spoken.or(merged);
+        let non_empty = without_empty_headers(merged.as_ref().unwrap_or(&parts.headers));
+        let headers = non_empty.or(merged);
         let effective = headers.as_ref().unwrap_or(&parts.headers);
         check_section_size(effective)?;
         let routed = route(

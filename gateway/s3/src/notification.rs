@@ -126,12 +126,14 @@ impl NotificationRule {
     /// Returns whether both rules could send the same event to the same target.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        let both = |name| (self.filter(name), other.filter(name));
-        let (prefixes, suffixes) = (both("prefix"), both("suffix"));
+        let prefix = self.filter("prefix");
+        let other_prefix = other.filter("prefix");
+        let suffix = self.filter("suffix");
+        let other_suffix = other.filter("suffix");
         let is_shared = |pattern: &EventPattern| other.events.iter().any(|it| it.overlaps(pattern));
         self.target() == other.target()
-            && (prefixes.0.starts_with(prefixes.1) || prefixes.1.starts_with(prefixes.0))
-            && (suffixes.0.ends_with(suffixes.1) || suffixes.1.ends_with(suffixes.0))
+            && (prefix.starts_with(other_prefix) || other_prefix.starts_with(prefix))
+            && (suffix.ends_with(other_suffix) || other_suffix.ends_with(suffix))
             && self.events.iter().any(is_shared)
     }
 

@@ -322,7 +322,8 @@ impl Operation {
 
 /// `NotImplemented`, naming the header, query parameter or element that asks for the missing feature.
 pub(super) fn not_implemented(name: impl Into<String>) -> S3Error {
-    let (code, name) = (ErrorCode::NotImplemented, name.into());
+    let code = ErrorCode::NotImplemented;
+    let name = name.into();
     let message = format!("{} Ringfort does not support {name} here.", code.message());
     S3Error::with_message(code, message).with_extra("Header", name)
 }

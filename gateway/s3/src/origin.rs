@@ -51,8 +51,8 @@ impl Origin {
         };
 
         let told = [
-            told_by_x_forwarded(proxy, headers, is_trusted),
-            told_by_forwarded(proxy, headers, is_trusted),
+            read_x_forwarded(proxy, headers, is_trusted),
+            read_forwarded(proxy, headers, is_trusted),
         ];
         let mut clients = told.iter().filter_map(|told| told.client);
         let address = clients.next().unwrap_or(own.address);
@@ -104,7 +104,7 @@ pub fn is_forwarded(headers: &HeaderMap) -> bool {
 ///
 /// Proxies rarely append to the list of schemes, so schemes cannot be paired with addresses. The request counts as secure only if
 /// every scheme is `https`.
-fn told_by_x_forwarded(
+fn read_x_forwarded(
     proxy: IpAddr,
     headers: &HeaderMap,
     is_trusted: impl Fn(&IpAddr) -> bool,
@@ -115,13 +115,13 @@ fn told_by_x_forwarded(
     let schemes = values(headers, "x-forwarded-proto");
     let schemes = schemes.map(|scheme| scheme.eq_ignore_ascii_case("https"));
     Forwarded {
-        client: client_among(proxy, &hops, is_trusted).map(|place| hops[place]),
+        client: client_among(proxy, &hops, is_trusted).map(|client_index| hops[client_index]),
         is_secure: schemes.reduce(|a, b| a && b),
     }
 }
 
 /// Reads the standard header, such as `Forwarded: for=client;proto=https, for="[2001:db8::1]:4711"` (RFC 7239).
-fn told_by_forwarded(
+fn read_forwarded(
     proxy: IpAddr,
     headers: &HeaderMap,
     is_trusted: impl Fn(&IpAddr) -> bool,
@@ -141,12 +141,14 @@ fn told_by_forwarded(
         schemes.push(parameter("proto").map(|scheme| scheme.eq_ignore_ascii_case("https")));
     }
 
-    let place = client_among(proxy, &hops, is_trusted);
+    let client_index = client_among(proxy, &hops, is_trusted);
     // The `for` parameter is optional, so a proxy may name the client only in `X-Forwarded-For`.
     let defers = !names_client && values(headers, "x-forwarded-for").next().is_some();
     Forwarded {
-        client: place.filter(|_| !defers).map(|place| hops[place]),
-        is_secure: place.and_then(|place| schemes[place]),
+        client: client_index
+            .filter(|_| !defers)
+            .map(|client_index| hops[client_index]),
+        is_secure: client_index.and_then(|client_index| schemes[client_index]),
     }
 }
 
@@ -158,14 +160,15 @@ fn client_among(
     is_trusted: impl Fn(&IpAddr) -> bool,
 ) -> Option<usize> {
     let mut caller = Some(proxy);
-    let mut place = None;
+    let mut client_index = None;
     for (at, hop) in hops.iter().enumerate().rev() {
         if !caller.as_ref().is_some_and(&is_trusted) {
             break;
         }
-        (caller, place) = (*hop, Some(at));
+        caller = *hop;
+        client_index = Some(at);
     }
-    place
+    client_index
 }
 
 /// The elements of a header's list, which may be spread over several lines.
@@ -183,7 +186,9 @@ fn values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item 
 /// The scan runs backwards, because a proxy appends to what the client wrote. That way, a stray quotation mark or an invalid byte
 /// from the client cannot change how the proxy's part is read.
 fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
-    let (mut parts, mut end, mut is_quoted) = (Vec::new(), line.len(), false);
+    let mut parts = Vec::new();
+    let mut end = line.len();
+    let mut is_quoted = false;
     for (at, byte) in line.iter().enumerate().rev() {
         if *byte == b'"' {
             is_quoted = !is_quoted || line[..at].ends_with(b"\\");

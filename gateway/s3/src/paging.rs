@@ -101,7 +101,7 @@ pub fn part_number_marker(query: &Query) -> Result<u16, S3Error> {
 
 /// Parses `partNumber`, which must be 1 to 10,000.
 pub fn part_number(query: &Query) -> Result<Option<u16>, S3Error> {
-    let Some(text) = query.get_spoken("partNumber") else {
+    let Some(text) = query.get_non_empty("partNumber") else {
         return Ok(None);
     };
     match digits(text) {
@@ -116,7 +116,7 @@ pub fn part_number(query: &Query) -> Result<Option<u16>, S3Error> {
 
 /// Whether names are to be percent-encoded in the answer. `url` is the only encoding there is.
 pub fn encodes_url(query: &Query) -> Result<bool, S3Error> {
-    match query.get_spoken("encoding-type") {
+    match query.get_non_empty("encoding-type") {
         None => Ok(false),
         Some("url") => Ok(true),
         Some(other) => Err(S3Error::invalid_argument(
@@ -136,7 +136,7 @@ pub fn fetches_owner(query: &Query) -> bool {
 }
 
 fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
-    let Some(text) = query.get_spoken(name) else {
+    let Some(text) = query.get_non_empty(name) else {
         return Ok(None);
     };
     // S3 parses these numbers as signed 32-bit integers, and refuses larger ones.

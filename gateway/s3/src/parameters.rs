@@ -91,7 +91,8 @@ impl Parameters {
     ) -> Result<Self, S3Error> {
         refuse_contradictions(headers)?;
 
-        let (operation, query) = (routed.operation, &routed.query);
+        let operation = routed.operation;
+        let query = &routed.query;
         let mut parsed = Self::default();
         match operation {
             Operation::CreateBucket => {
@@ -165,7 +166,8 @@ impl Parameters {
         match operation {
             Operation::CreateBucket => {
                 let bucket = read_create_bucket(document)?;
-                (self.location, self.bucket_tags) = (bucket.location, bucket.tags);
+                self.location = bucket.location;
+                self.bucket_tags = bucket.tags;
             }
             Operation::PutObjectTagging => {
                 self.tags = read_tagging(document, TaggedResource::Object)?

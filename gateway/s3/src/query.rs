@@ -83,7 +83,7 @@ impl Query {
 
     /// The value of an optional parameter; an empty one counts as absent.
     #[must_use]
-    pub fn get_spoken(&self, name: &str) -> Option<&str> {
+    pub fn get_non_empty(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
 

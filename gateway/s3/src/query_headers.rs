@@ -54,7 +54,7 @@ pub fn with_query_headers(
         let cannot = || refuse("This parameter cannot replace a header.");
         let field = HeaderName::from_bytes(lower.as_bytes()).map_err(|_| cannot())?;
         let text = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| cannot())?;
-        if is_of_no_body(&lower, value) {
+        if is_checksum_of_empty_body(&lower, value) {
             continue;
         }
 
@@ -86,7 +86,7 @@ pub fn with_query_headers(
 ///
 /// The JavaScript SDK puts such a checksum into every upload URL that it presigns. It says nothing about the actual body, and S3
 /// ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum was put there on purpose.
-fn is_of_no_body(name: &str, value: &str) -> bool {
+fn is_checksum_of_empty_body(name: &str, value: &str) -> bool {
     let Some(algorithm) = ChecksumAlgorithm::from_header_name(name) else {
         return false;
     };

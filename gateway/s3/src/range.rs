@@ -81,7 +81,8 @@ impl RangeSpec {
             (true, false) => Some(Self::Last(decimal(last)?)),
             (false, true) => Some(Self::From(decimal(first)?)),
             (false, false) => {
-                let (first, last) = (decimal(first)?, decimal(last)?);
+                let first = decimal(first)?;
+                let last = decimal(last)?;
                 (first <= last).then_some(Self::Between(first, last))
             }
         }

@@ -64,8 +64,8 @@ pub fn route(
     }
 
     let unknown_host = UnknownHost::find(host, base_domains);
-    let placed = place(raw_path, host, base_domains);
-    let (bucket, key) = placed.map_err(|error| match &unknown_host {
+    let addressed = bucket_and_key(raw_path, host, base_domains);
+    let (bucket, key) = addressed.map_err(|error| match &unknown_host {
         Some(host) if error.code == ErrorCode::InvalidBucketName => host.explain(error),
         _ => error,
     })?;
@@ -86,19 +86,21 @@ pub fn route(
     // The request is meant for an object, but its path has no key. So the client has probably put the bucket into the host.
     if let Some(host) = unknown_host
         && key.is_none()
-        && (is_named_after_an_object(&query)
+        && (x_id_names_object_operation(&query)
             || operation == Operation::CreateBucket && is_upload(headers))
     {
         return Err(host.refuse(None));
     }
 
-    let operation =
-        match !is_named(operation, &query) || has_unknown_sub_resource(operation, &query) {
-            false => operation,
-            true => Operation::Unsupported {
-                name: "unknown sub-resource",
-            },
-        };
+    let is_recognised =
+        agrees_with_x_id(operation, &query) && !has_unknown_sub_resource(operation, &query);
+    let operation = if is_recognised {
+        operation
+    } else {
+        Operation::Unsupported {
+            name: "unknown sub-resource",
+        }
+    };
     let version = version_of(operation, &query)?;
     Ok(RoutedRequest {
         operation,
@@ -110,10 +112,10 @@ pub fn route(
 }
 
 /// The parameter in which SDKs name the intended operation.
-const MEANT: &str = "x-id";
+const X_ID: &str = "x-id";
 
 /// Whether `x-id` names an operation on an object.
-fn is_named_after_an_object(query: &Query) -> bool {
+fn x_id_names_object_operation(query: &Query) -> bool {
     let names = [
         "CopyObject",
         "DeleteObject",
@@ -121,11 +123,11 @@ fn is_named_after_an_object(query: &Query) -> bool {
         "HeadObject",
         "PutObject",
     ];
-    query.get(MEANT).is_some_and(|meant| names.contains(&meant))
+    query.get(X_ID).is_some_and(|meant| names.contains(&meant))
 }
 
 /// Whether `x-id`, if present, agrees with the operation.
-fn is_named(operation: Operation, query: &Query) -> bool {
+fn agrees_with_x_id(operation: Operation, query: &Query) -> bool {
     let names: &[&str] = match operation {
         Operation::PutObject | Operation::CopyObject => &["PutObject", "CopyObject"],
         Operation::GetObject | Operation::HeadObject => &["GetObject", "HeadObject"],
@@ -135,7 +137,7 @@ fn is_named(operation: Operation, query: &Query) -> bool {
         Operation::ListObjects | Operation::ListObjectsV2 => &["ListObjects", "ListObjectsV2"],
         _ => return true,
     };
-    let meant = query.get(MEANT).filter(|meant| !meant.is_empty());
+    let meant = query.get(X_ID).filter(|meant| !meant.is_empty());
     meant.is_none_or(|meant| names.contains(&meant))
 }
 
@@ -145,11 +147,11 @@ fn is_named(operation: Operation, query: &Query) -> bool {
 /// As [`route`].
 pub fn bucket_of(parts: &Parts, base_domains: &[String]) -> Result<Option<BucketName>, S3Error> {
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
-    place(parts.uri.path(), host, base_domains).map(|(bucket, _)| bucket)
+    bucket_and_key(parts.uri.path(), host, base_domains).map(|(bucket, _)| bucket)
 }
 
 /// Extracts the bucket and the key. The bucket comes from the host if that is under a base domain, and otherwise from the path.
-fn place(
+fn bucket_and_key(
     raw_path: &str,
     host: Option<&str>,
     base_domains: &[String],
@@ -198,7 +200,11 @@ fn check_copy_header(method: &Method, has_key: bool, headers: &HeaderMap) -> Res
 
 /// Returns the Get, Put or Delete operation for a setting that Ringfort does not support. Returns `None` if `name` is not such a
 /// setting, or if the setting does not accept `method`. None of them accepts HEAD.
-fn configured(method: &Method, of: SettingScope, name: &str) -> Option<Operation> {
+fn unsupported_setting_operation(
+    method: &Method,
+    of: SettingScope,
+    name: &str,
+) -> Option<Operation> {
     let configuration = Configuration::find(of, name)?;
     match method.as_str() {
         "GET" => Some(Operation::GetConfiguration(configuration)),
@@ -275,8 +281,8 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         return plain_bucket_operation(method, query);
     };
 
-    if let Some(operation) =
-        configured(method, SettingScope::Bucket, name).or_else(|| not_served(name))
+    if let Some(operation) = unsupported_setting_operation(method, SettingScope::Bucket, name)
+        .or_else(|| not_served(name))
     {
         return Ok(operation);
     }
@@ -319,7 +325,7 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("part" | "uploadId" | "partNumber" | "attributes", _) => {
             Err(S3Error::invalid_request("A key must be specified"))
         }
-        (name, _) => Err(method_not_allowed(method, name_upper(name))),
+        (name, _) => Err(method_not_allowed(method, resource_type(name))),
     }
 }
 
@@ -346,7 +352,8 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
     require_known_method(method, "OBJECT")?;
     let name = sub_resource(query)?;
     if let Some(operation) = name.and_then(|name| {
-        configured(method, SettingScope::Object, name).or_else(|| not_served(name))
+        unsupported_setting_operation(method, SettingScope::Object, name)
+            .or_else(|| not_served(name))
     }) {
         return Ok(operation);
     }
@@ -411,12 +418,12 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
         )),
         (name, _) => Err(method_not_allowed(
             method,
-            name.map_or("OBJECT", name_upper),
+            name.map_or("OBJECT", resource_type),
         )),
     }
 }
 
-fn name_upper(name: &str) -> &'static str {
+fn resource_type(name: &str) -> &'static str {
     match name {
         "acl" => "ACL",
         "attributes" => "ATTRIBUTES",

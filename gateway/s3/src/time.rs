@@ -134,8 +134,10 @@ pub fn parse_iso8601(text: &str) -> Option<u64> {
         [] => 0,
         [b'.', rest @ ..] if (1..=9).contains(&rest.len()) => {
             digits(rest)?;
-            let kept = &rest[..rest.len().min(3)];
-            digits(kept)? * [1, 100, 10, 1][kept.len()]
+            let mut milliseconds = *b"000";
+            let kept = rest.len().min(milliseconds.len());
+            milliseconds[..kept].copy_from_slice(&rest[..kept]);
+            digits(&milliseconds)?
         }
         _ => return None,
     };

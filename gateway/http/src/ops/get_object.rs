@@ -16,7 +16,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::replication_status;
 use ringfort_objects::{KeyUse, object_encryption};
-use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
+use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, if_range_matches};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::expiration::expiration_text;
@@ -182,7 +182,7 @@ fn respond(
 
 /// Returns the `Range` header, unless `If-Range` says to ignore it for this object.
 fn range_of<'a>(headers: &'a HeaderMap, head: &ObjectHead) -> Option<&'a [u8]> {
-    range_counts(headers, &ETag::from_text(&head.etag))
+    if_range_matches(headers, &ETag::from_text(&head.etag))
         .then(|| headers.get(RANGE).map(HeaderValue::as_bytes))
         .flatten()
 }

@@ -45,11 +45,11 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
     };
 
     let prefix = query.get("prefix").unwrap_or("");
-    let region = query.get_spoken("bucket-region");
+    let region = query.get_non_empty("bucket-region");
     // Clients older than these parameters expect all buckets in one answer, and no region.
-    let is_paged = PAGED.iter().any(|name| query.get_spoken(name).is_some());
+    let is_paged = PAGED.iter().any(|name| query.get_non_empty(name).is_some());
     let page_max = max_buckets(query)?.or(is_paged.then_some(BUCKETS_PAGE_MAX));
-    let after = match query.get_spoken("continuation-token") {
+    let after = match query.get_non_empty("continuation-token") {
         Some(token) => Some(read_token(request, token).await?),
         None => None,
     };

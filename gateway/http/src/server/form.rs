@@ -11,6 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use ringfort_access::sts;
 use ringfort_minio::extension::check_form;
+use ringfort_s3::empty_headers::without_empty_headers;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
     BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
@@ -22,7 +23,6 @@ use ringfort_s3::query::Query;
 use ringfort_s3::query_headers::with_query_headers;
 use ringfort_s3::route::{RoutedRequest, bucket_of};
 use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, VerifiedRequest};
-use ringfort_s3::silent_headers::without_silent_headers;
 use ringfort_s3::unsupported::refuse_unsupported_headers;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -83,7 +83,7 @@ pub(super) async fn post_object(
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let sent = with_query_headers(&parts.headers, &query)?;
     let headers = form.headers(sent.as_ref().unwrap_or(&parts.headers))?;
-    let headers = without_silent_headers(&headers).unwrap_or(headers);
+    let headers = without_empty_headers(&headers).unwrap_or(headers);
     refuse_unsupported_headers(Operation::PutObject, &headers)?;
     let path = encoded_key(key.as_str());
     let address = object_address(

@@ -126,8 +126,7 @@ impl ChunkedDecoder {
         {
             let take = usize::try_from(*remaining).map_or(input.len(), |r| r.min(input.len()));
             let piece = input.split_to(take);
-            // Lossless: a piece's length fits in 64 bits.
-            *remaining -= u64::try_from(take).unwrap_or(u64::MAX).min(*remaining);
+            *remaining -= piece.len() as u64;
             if *remaining == 0 {
                 self.state = State::DataCr {
                     signature: *signature,

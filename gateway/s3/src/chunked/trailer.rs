@@ -79,7 +79,8 @@ impl TrailerSection {
     fn take_line(&mut self, line: &[u8]) -> Result<(), S3Error> {
         let text = std::str::from_utf8(line).map_err(|_| malformed())?;
         let (name, value) = text.split_once(':').ok_or_else(malformed)?;
-        let (name, value) = (name.to_ascii_lowercase(), value.trim_matches([' ', '\t']));
+        let name = name.to_ascii_lowercase();
+        let value = value.trim_matches([' ', '\t']);
 
         // The signature must be the last line.
         if self.signature.is_some() {

@@ -8,7 +8,8 @@ pub(super) fn parameters(mut rest: &str) -> Option<Vec<(String, String)>> {
             return Some(found);
         }
         let end = next.find(['=', ';'])?;
-        let (name, value) = (&next[..end], next[end..].strip_prefix('=')?);
+        let name = &next[..end];
+        let value = next[end..].strip_prefix('=')?;
         let (text, behind) = match value.strip_prefix('"') {
             Some(quoted) => unquoted(quoted)?,
             None => {

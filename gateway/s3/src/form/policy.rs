@@ -24,7 +24,7 @@ struct Condition {
     /// The field's name, in lower case.
     field: String,
     /// Whether this is a prefix match.
-    is_start: bool,
+    is_prefix: bool,
     value: String,
     /// The condition as written in the policy.
     shown: String,
@@ -71,10 +71,10 @@ impl PostPolicy {
 
     fn add(&mut self, condition: &Value) -> Result<(), S3Error> {
         let refused = || invalid(format!("Invalid condition: {condition}"));
-        let mut push = |field: &str, is_start, value: &str| {
+        let mut push = |field: &str, is_prefix, value: &str| {
             self.conditions.push(Condition {
                 field: field.to_ascii_lowercase(),
-                is_start,
+                is_prefix,
                 value: value.to_owned(),
                 shown: condition.to_string(),
             });
@@ -157,7 +157,7 @@ impl PostPolicy {
 
 impl Condition {
     fn holds_for(&self, value: &str) -> bool {
-        match self.is_start {
+        match self.is_prefix {
             false => value == self.value,
             true if self.field == LISTS => value
                 .split(',')

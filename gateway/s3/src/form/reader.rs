@@ -199,7 +199,8 @@ impl PartHeaders {
             return Err(malformed());
         }
 
-        let (mut name, mut file_name) = (None, None);
+        let mut name = None;
+        let mut file_name = None;
         for (parameter, value) in parameters(rest).ok_or_else(malformed)? {
             let slot = match parameter.as_str() {
                 "name" => &mut name,

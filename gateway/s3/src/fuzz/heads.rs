@@ -163,7 +163,7 @@ fn fuzz_headers() {
             UNIX_EPOCH,
             UNIX_EPOCH,
         );
-        let _ = condition::range_counts(sent, &etag);
+        let _ = condition::if_range_matches(sent, &etag);
         // These parsers reject some of the examples, so their errors are ignored.
         let _ = checked(condition::WriteCondition::parse(sent));
         let _ = form::boundary(sent);

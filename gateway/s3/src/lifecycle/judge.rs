@@ -217,7 +217,7 @@ impl Lifecycle {
     fn earliest(&self, at_ms: impl Fn(&Rule) -> Option<u64>) -> Option<ScheduledExpiry<'_>> {
         self.enabled()
             .filter_map(|rule| at_ms(rule).map(|at_ms| ScheduledExpiry { at_ms, rule }))
-            .min_by_key(|fate| fate.at_ms)
+            .min_by_key(|expiry| expiry.at_ms)
     }
 }
 

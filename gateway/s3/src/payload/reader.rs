@@ -139,7 +139,7 @@ impl PayloadReader {
         let pushed = self.decode(input, data).and_then(|()| {
             let mut fresh = data.iter().skip(before);
             fresh.try_for_each(|piece| {
-                check_most(self.file, self.verifier.size(), piece.len())?;
+                check_file_size_max(self.file, self.verifier.size(), piece.len())?;
                 self.verifier.update(piece)
             })
         });
@@ -185,7 +185,7 @@ impl PayloadReader {
     }
 }
 
-fn check_most(file: Option<FileSize>, size: u64, more: usize) -> Result<(), S3Error> {
+fn check_file_size_max(file: Option<FileSize>, size: u64, more: usize) -> Result<(), S3Error> {
     let size = size.saturating_add(more as u64);
     match file {
         Some(file) if size > file.most => Err(S3Error::new(ErrorCode::EntityTooLarge)

@@ -206,7 +206,9 @@ struct HeaderFields<'a> {
 
 impl<'a> HeaderFields<'a> {
     fn parse(text: &'a str) -> Result<Self, S3Error> {
-        let (mut credential, mut signed_headers, mut signature) = (None, None, None);
+        let mut credential = None;
+        let mut signed_headers = None;
+        let mut signature = None;
         for field in text.split(',') {
             let field = field.trim();
             let (name, value) = field.split_once('=').unwrap_or((field, ""));

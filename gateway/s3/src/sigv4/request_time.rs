@@ -39,10 +39,10 @@ impl RequestTime {
     pub(super) fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let mut amz_dates = headers.get_all(AMZ_DATE).iter();
         if let Some(value) = amz_dates.next() {
-            let is_only = amz_dates.next().is_none();
-            return is_only
-                .then(|| Self::parse_basic(value.to_str().ok()?))
-                .flatten();
+            if amz_dates.next().is_some() {
+                return None;
+            }
+            return Self::parse_basic(value.to_str().ok()?);
         }
         let text = headers
             .get(http::header::DATE)

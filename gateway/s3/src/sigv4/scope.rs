@@ -87,7 +87,8 @@ impl Credential {
 
     /// The scope as it appears in a string to sign.
     pub(super) fn scope(&self) -> String {
-        let (day, region) = (self.day.as_str(), self.region.as_str());
+        let day = self.day.as_str();
+        let region = self.region.as_str();
         [day, region, self.service.name(), "aws4_request"].join("/")
     }
 }

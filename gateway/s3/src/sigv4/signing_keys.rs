@@ -25,7 +25,8 @@ impl SigningKeys {
 
     /// Returns the signing key for `secret` and the claim's day, region and service. Derives the key if it is not cached.
     pub(super) fn of(&self, secret: &str, claim: &SignatureClaim) -> Arc<SigningKey> {
-        let (region, service) = (&claim.credential.region, claim.credential.service.name());
+        let region = &claim.credential.region;
+        let service = claim.credential.service.name();
         let mut hasher = blake3::Hasher::new();
         for field in [claim.time.day(), region.as_str(), service, secret] {
             // The length prefix keeps different lists of fields from producing the same bytes.

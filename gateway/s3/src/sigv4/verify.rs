@@ -336,12 +336,13 @@ impl Verifier {
         let path = decode(parts.uri.path().as_bytes(), false).ok_or_else(invalid_uri)?;
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
         let headers = if is_presigned {
-            with_moved(&parts.headers, &query, &claim.signed_headers)
+            with_signed_query_headers(&parts.headers, &query, &claim.signed_headers)
         } else {
             Cow::Borrowed(&parts.headers)
         };
-        let (names, payload) = (&claim.signed_headers, &claim.payload.text);
-        let spell = |query: &Query, headers: &HeaderMap| {
+        let names = &claim.signed_headers;
+        let payload = &claim.payload.text;
+        let to_canonical = |query: &Query, headers: &HeaderMap| {
             canonical_request(&parts.method, &path, query, headers, names, payload)
         };
 
@@ -349,7 +350,7 @@ impl Verifier {
         if let Some(signature) = claim.signature {
             let key = self.signing_keys.of(secret, claim);
             let is_signed = |query: &Query, headers: &HeaderMap| {
-                let text = string_to_sign(claim, &spell(query, headers));
+                let text = string_to_sign(claim, &to_canonical(query, headers));
                 text.is_some_and(|text| is_signature(&key.hmac, &text, &signature))
                     && !names.iter().any(|name| is_missing(name, headers))
             };
@@ -368,7 +369,7 @@ impl Verifier {
             }
         }
 
-        let canonical = spell(&query, &headers);
+        let canonical = to_canonical(&query, &headers);
         let text = string_to_sign(claim, &canonical).unwrap_or_default();
         Err(request_mismatch(claim, &headers, &canonical, &text))
     }
@@ -378,7 +379,8 @@ fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> Option<String> {
     // This runs for every request, so avoid `hex::encode`, which pushes one character at a time.
     let mut digits = [0; 64];
     hex::encode_to_slice(Sha256::digest(canonical), &mut digits).ok()?;
-    let (hash, scope) = (str::from_utf8(&digits).ok()?, claim.credential.scope());
+    let hash = str::from_utf8(&digits).ok()?;
+    let scope = claim.credential.scope();
     Some([super::ALGORITHM, claim.time.basic(), &scope, hash].join("\n"))
 }
 
@@ -386,7 +388,7 @@ fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> Option<String> {
 ///
 /// Some SDKs (JavaScript version 2, .NET) move these headers into a presigned URL, so that its holder need not send them, but
 /// still sign them as headers.
-fn with_moved<'a>(
+fn with_signed_query_headers<'a>(
     headers: &'a HeaderMap,
     query: &Query,
     signed: &[HeaderName],

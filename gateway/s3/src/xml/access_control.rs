@@ -28,10 +28,12 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
         ..error
     };
 
-    let (mut owner, mut list) = (None, None);
-    let (mut named, mut permission) = (None, None);
+    let mut owner = None;
+    let mut list = None;
+    let mut named = None;
+    let mut permission = None;
     let mut grants = Vec::new();
-    let mut nobody = None;
+    let mut invalid_grantee = None;
     let walked = walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
         ElementEvent::Close(["Owner", "ID"], id) => set_once(&mut owner, id.trim().to_owned()),
         ElementEvent::Close(
@@ -59,7 +61,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
                     grantee,
                     permission: permission.take().ok_or_else(|| missing("Permission"))?,
                 }),
-                Err(error) => nobody = Some(error),
+                Err(error) => invalid_grantee = Some(error),
             }
             Ok(())
         }
@@ -76,7 +78,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
     let owner = owner.filter(|id: &String| !id.is_empty());
     let owner = owner.ok_or_else(|| of_acl(missing("Owner/ID")))?;
     list.ok_or_else(|| of_acl(missing("AccessControlList")))?;
-    match nobody {
+    match invalid_grantee {
         Some(error) => Err(error),
         None => Ok((owner, RequestedAcl::Grants(grants))),
     }
@@ -192,7 +194,7 @@ mod tests {
         ] {
             assert_eq!(read(odd), Err(ErrorCode::MalformedACLError), "{odd}");
         }
-        let nobody = format!("<Grantee><URI>everybody</URI></Grantee>{all}");
-        assert_eq!(grant(&nobody), Err(ErrorCode::InvalidArgument));
+        let invalid_grantee = format!("<Grantee><URI>everybody</URI></Grantee>{all}");
+        assert_eq!(grant(&invalid_grantee), Err(ErrorCode::InvalidArgument));
     }
 }

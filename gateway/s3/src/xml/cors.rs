@@ -18,7 +18,8 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not allow.
 pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
-    let (mut rules, mut rule) = (Vec::new(), CorsRule::default());
+    let mut rules = Vec::new();
+    let mut rule = CorsRule::default();
     walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| match path {
         ["CORSRule"] => {
             let rule = std::mem::take(&mut rule);

@@ -49,14 +49,12 @@ pub fn read_encryption(document: &[u8]) -> Result<BucketEncryption, S3Error> {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`, `InvalidArgument`, `NotImplemented`.
 pub fn read_encryption_rule(document: &[u8]) -> Result<EncryptionRule, S3Error> {
-    let [
-        mut rule,
-        mut default,
-        mut algorithm,
-        mut key_id,
-        mut bucket_key,
-        mut blocked,
-    ] = [const { None::<String> }; 6];
+    let mut rule: Option<String> = None;
+    let mut default: Option<String> = None;
+    let mut algorithm: Option<String> = None;
+    let mut key_id: Option<String> = None;
+    let mut bucket_key: Option<String> = None;
+    let mut blocked: Option<String> = None;
     walk_body(document, OTHER_BYTES_MAX, ROOT, |path, text| {
         let slot = match path {
             ["Rule"] => &mut rule,

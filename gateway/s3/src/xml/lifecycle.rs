@@ -25,7 +25,8 @@ pub fn read_lifecycle(
     smallest: TransitionMinimumSize,
     mut new_id: impl FnMut() -> String,
 ) -> Result<Lifecycle, S3Error> {
-    let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
+    let mut rules = Vec::new();
+    let mut draft = RuleBuilder::default();
     walk_body(body, LIFECYCLE_BYTES_MAX, ROOT, |path, text| match path {
         ["Rule"] => {
             rules.push(std::mem::take(&mut draft));

@@ -166,10 +166,10 @@ impl RuleBuilder {
 
         let filter = self.filter()?;
         if abort_days.is_some() {
-            check_bare(&filter, "AbortIncompleteMultipartUpload")?;
+            refuse_tag_or_size_filter(&filter, "AbortIncompleteMultipartUpload")?;
         }
         if matches!(expiration, Some(Expiration::LoneMarker(_))) {
-            check_bare(&filter, "ExpiredObjectDeleteMarker")?;
+            refuse_tag_or_size_filter(&filter, "ExpiredObjectDeleteMarker")?;
         }
         if filter.place == FilterPlace::Rule && older.is_some_and(|older| older.newer.is_some()) {
             return Err(S3Error::invalid_request(
@@ -240,7 +240,8 @@ impl RuleBuilder {
 
     pub(super) fn filter(&mut self) -> Result<Filter, S3Error> {
         let prefix = self.texts.remove("Prefix");
-        let (plain, joined) = (&self.plain, &self.joined);
+        let plain = &self.plain;
+        let joined = &self.joined;
         let place = match (self.has_filter(), self.has_and, &prefix) {
             (false, false, Some(_)) => FilterPlace::Rule,
             (true, false, None) if plain.count() <= 1 => FilterPlace::Filter,
@@ -324,7 +325,7 @@ fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
 }
 
 /// Refuses a filter on tags or size. Call this for actions on uploads or delete markers, which have neither.
-fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
+fn refuse_tag_or_size_filter(filter: &Filter, action: &str) -> Result<(), S3Error> {
     let what = match (
         filter.tags.is_empty(),
         filter.size_above.or(filter.size_below),

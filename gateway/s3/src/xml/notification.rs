@@ -35,7 +35,8 @@ const fn elements(form: RuleForm) -> (&'static str, &'static str) {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidArgument` for rules that S3 refuses; `NotImplemented` for EventBridge.
 pub fn read_notifications(body: &[u8]) -> Result<Notifications, S3Error> {
-    let (mut rules, mut draft) = (Vec::new(), Draft::default());
+    let mut rules = Vec::new();
+    let mut draft = Draft::default();
     walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| {
         let [outer, inner @ ..] = path else {
             return Ok(());

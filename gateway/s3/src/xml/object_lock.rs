@@ -22,8 +22,12 @@ const YEARS_MAX: u32 = 100;
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`, `InvalidRetentionPeriod`.
 pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
-    let (mut enabled, mut rule, mut retention) = (None, None, None);
-    let (mut mode, mut days, mut years) = (None, None, None);
+    let mut enabled = None;
+    let mut rule = None;
+    let mut retention = None;
+    let mut mode = None;
+    let mut days = None;
+    let mut years = None;
     read(document, "ObjectLockConfiguration", |step| match step {
         ElementEvent::Open(["Rule", "DefaultRetention", name @ "DefaultEventHold"]) => {
             Err(not_implemented(*name))
@@ -90,7 +94,8 @@ pub fn write_configuration(lock: &BucketLock) -> String {
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
 pub fn read_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
-    let (mut mode, mut until) = (None, None);
+    let mut mode = None;
+    let mut until = None;
     read(document, "Retention", |step| match step {
         ElementEvent::Open([name @ ("EventHold" | "EventHoldDuration")]) => {
             Err(not_implemented(*name))

@@ -15,7 +15,8 @@ const ROOT: &str = "OwnershipControls";
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.
 pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
-    let (mut rule, mut ownership) = (None, None);
+    let mut rule = None;
+    let mut ownership = None;
     walk_body(document, OTHER_BYTES_MAX, ROOT, |path, text| match path {
         ["Rule", "ObjectOwnership"] => set_once(&mut ownership, text),
         ["Rule"] => set_once(&mut rule, ()),

@@ -24,7 +24,8 @@ pub struct VersioningRequest {
 /// # Errors
 /// `NotImplemented` if the request enables MFA delete, because Ringfort cannot check a second factor.
 pub fn read_versioning(body: &[u8], current: Versioning) -> Result<VersioningRequest, S3Error> {
-    let (mut status, mut mfa_delete) = (None, None);
+    let mut status = None;
+    let mut mfa_delete = None;
     walk_body(body, OTHER_BYTES_MAX, ROOT, |path, text| match path {
         ["Status"] => set_once(&mut status, text),
         ["MfaDelete"] => set_once(&mut mfa_delete, text),

@@ -45,7 +45,9 @@ const THRESHOLD: &str = "EventThreshold";
 /// # Errors
 /// S3's error for a malformed document or invalid rules; `NotImplemented` for options that Ringfort lacks.
 pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
-    let (mut role, mut drafts, mut draft) = (None, Vec::new(), Draft::default());
+    let mut role = None;
+    let mut drafts = Vec::new();
+    let mut draft = Draft::default();
     walk_body(body, RULES_BYTES_MAX, ROOT, |path, text| match path {
         ["Role"] => set_once(&mut role, text),
         ["Rule"] => {
@@ -80,7 +82,9 @@ pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
 /// # Errors
 /// S3's error for duplicate ids or priorities, overlapping prefixes, mixed API versions, or too many destinations.
 pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
-    let (mut ids, mut priorities, mut prefixes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut ids = BTreeSet::new();
+    let mut priorities = BTreeSet::new();
+    let mut prefixes = Vec::new();
     for rule in &replication.rules {
         if !ids.insert(&rule.id) {
             let message = "Rule Id must be unique";

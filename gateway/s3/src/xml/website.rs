@@ -31,8 +31,12 @@ pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
 }
 
 fn read_elements(body: &[u8]) -> Result<Website, S3Error> {
-    let (mut index, mut error, mut host, mut protocol) = (None, None, None, None);
-    let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
+    let mut index = None;
+    let mut error = None;
+    let mut host = None;
+    let mut protocol = None;
+    let mut rules = Vec::new();
+    let mut draft = RuleBuilder::default();
     walk_body(body, SETTING_BYTES_MAX, ROOT, |path, text| match path {
         ["IndexDocument", "Suffix"] => set_once(&mut index, text),
         ["ErrorDocument", "Key"] => set_once(&mut error, text),

@@ -16,20 +16,20 @@ const OPTIONAL: [&str; 5] = [
 
 /// The request's headers without the empty ones; `None` if there is nothing to remove.
 #[must_use]
-pub fn without_silent_headers(headers: &HeaderMap) -> Option<HeaderMap> {
+pub fn without_empty_headers(headers: &HeaderMap) -> Option<HeaderMap> {
     if !headers.values().any(|value| value.is_empty()) {
         return None;
     }
-    let silent: Vec<&HeaderName> = headers
+    let empty: Vec<&HeaderName> = headers
         .keys()
         .filter(|name| is_optional(name.as_str()))
         .filter(|name| headers.get_all(*name).iter().all(|value| value.is_empty()))
         .collect();
-    if silent.is_empty() {
+    if empty.is_empty() {
         return None;
     }
     let mut rest = headers.clone();
-    for name in silent {
+    for name in empty {
         rest.remove(name);
     }
     Some(rest)
@@ -57,7 +57,7 @@ mod tests {
         for (name, value) in lines {
             headers.append(*name, value.parse().unwrap());
         }
-        let rest = without_silent_headers(&headers).unwrap_or(headers);
+        let rest = without_empty_headers(&headers).unwrap_or(headers);
         rest.keys().map(|name| name.as_str().to_owned()).collect()
     }
 
