@@ -1,7 +1,7 @@
 //! The headers of server-side encryption (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/serv-side-encryption.html>).
 //!
-//! Promises: a header that asks for encryption takes effect or is refused; a customer's key appears in no `Debug` output and in no
-//! error from here.
+//! A header that asks for encryption either takes effect or is refused. An SSE-C key never appears in `Debug` output, or in this
+//! module's errors.
 
 use crate::error::{ErrorCode, S3Error};
 use crate::operation::{Operation, not_implemented};
@@ -255,8 +255,8 @@ impl fmt::Debug for CustomerKey {
     }
 }
 
-/// What a request says about encryption. `managed` and `customer` exclude each other; without either, a new object gets its
-/// bucket's default.
+/// The encryption that a request asks for. At most one of `managed` and `customer` is set. If neither is, a new object gets its
+/// bucket's default encryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncryptionRequest {
     /// The SSE-S3 or SSE-KMS encryption for the object that the request writes.

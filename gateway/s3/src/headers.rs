@@ -124,7 +124,7 @@ fn user_metadata(headers: &HeaderMap) -> Result<Vec<(String, String)>, S3Error> 
             ));
         }
         let value = joined(headers, name.as_str()).unwrap_or_default();
-        // One character of the text is one byte of the header.
+        // Count characters, not UTF-8 bytes: each byte of the header was stored as one character.
         size_bytes += short.len() + value.chars().count();
         metadata.push((short.to_owned(), value));
     }

@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 /// The first segment in the name of a change-feed subscription that delivers notifications, as in `notify/TARGET`.
 pub const SUBSCRIPTION_KIND: &str = "notify";
 
-/// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new extension.
+/// All notification rules of a bucket. This struct is stored in the bucket's record, so adding a field changes the disk format,
+/// and needs a new extension of that record.
 ///
 /// Two rules for the same target can match the same event only if both use MinIO-style ARNs, or are evaluated in MinIO's dialect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

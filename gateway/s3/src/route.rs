@@ -1,4 +1,4 @@
-//! Maps method, URI and Host to an operation. Pure; runs before authentication.
+//! Maps a request's method, URI and `Host` to an operation. Routing does no IO, and runs before authentication.
 //!
 //! A request for an unsupported sub-resource is never treated as the plain operation: `DELETE /bucket?inventory` does not delete
 //! the bucket. An ambiguous request is refused. Permissions and the existence of buckets and keys are checked elsewhere.
@@ -144,7 +144,7 @@ fn agrees_with_x_id(operation: Operation, query: &Query) -> bool {
 /// Returns the bucket that a request addresses, without determining its operation.
 ///
 /// # Errors
-/// As [`route`].
+/// The errors of [`route`].
 pub fn bucket_of(parts: &Parts, base_domains: &[String]) -> Result<Option<BucketName>, S3Error> {
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
     bucket_and_key(parts.uri.path(), host, base_domains).map(|(bucket, _)| bucket)

@@ -27,7 +27,7 @@ pub fn parse(name: &str) -> Result<Option<&'static str>, S3Error> {
 /// Returns the storage class that a request chooses for a new object, or `None` for `STANDARD`.
 ///
 /// # Errors
-/// As [`parse`].
+/// The errors of [`parse`].
 pub fn from_headers(headers: &HeaderMap) -> Result<Option<&'static str>, S3Error> {
     match headers.get(STORAGE_CLASS) {
         None => Ok(None),

@@ -54,7 +54,7 @@ pub fn refuse_unsupported_headers(
             continue;
         }
         if let Some(feature) = name.strip_prefix("x-amz-") {
-            // No valid value of any of these headers has non-ASCII bytes.
+            // A non-ASCII value is invalid for all these headers, so replace it with text that matches nothing.
             let value = value.to_str().unwrap_or("\u{fffd}");
             refuse_header(operation, name, feature, value)?;
         } else if CONDITIONS.contains(&name) && ignores_conditions(operation) {

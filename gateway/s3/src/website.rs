@@ -1,5 +1,5 @@
-//! A bucket as a website: which object answers a path, and where visitors are redirected
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/WebsiteHosting.html>). Pure.
+//! Serves a bucket as a website: decides which object a path means, and where visitors are redirected
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/WebsiteHosting.html>).
 
 use super::form::encoded_key;
 use percent_encoding::percent_encode_byte;

@@ -261,7 +261,7 @@ pub fn grant_headers(
 /// The ACL of an object that `writer` puts into a bucket with ACLs enabled.
 ///
 /// # Errors
-/// As [`RequestedAcl::list`].
+/// The errors of [`RequestedAcl::list`].
 pub fn of_new_object(
     ownership: Option<ObjectOwnership>,
     asked: Option<&RequestedAcl>,

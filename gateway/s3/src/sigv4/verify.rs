@@ -243,7 +243,7 @@ impl Verifier {
     /// GetBucketLocation.
     ///
     /// # Errors
-    /// As [`Self::verify`].
+    /// The errors of [`Self::verify`].
     pub fn verify_for(
         &self,
         operation: Option<Operation>,

@@ -39,7 +39,7 @@ impl EncryptionRule {
 /// Parses a document as a complete setting, without merging it with an earlier one.
 ///
 /// # Errors
-/// As [`read_encryption_rule`].
+/// The errors of [`read_encryption_rule`].
 pub fn read_encryption(document: &[u8]) -> Result<BucketEncryption, S3Error> {
     Ok(read_encryption_rule(document)?.applied_to(BucketEncryption::default()))
 }

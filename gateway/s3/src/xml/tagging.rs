@@ -22,7 +22,7 @@ pub fn read_tagging(document: &[u8], tagged: TaggedResource) -> Result<Tags, S3E
 /// Reads the body of S3 Control's TagResource.
 ///
 /// # Errors
-/// As [`read_tagging`].
+/// The errors of [`read_tagging`].
 pub fn read_resource_tags(document: &[u8]) -> Result<Tags, S3Error> {
     read_tags(
         document,
