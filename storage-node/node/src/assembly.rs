@@ -295,7 +295,8 @@ impl Assembly {
         let admission = admitting.map(|by| Arc::new(self.admission(&open, by)));
         if let Some(admission) = &admission {
             service = service.with_admission(Arc::clone(admission));
-            let (admission, transport) = (Arc::clone(admission), Arc::clone(&self.transport));
+            let admission = Arc::clone(admission);
+            let transport = Arc::clone(&self.transport);
             let runner = self.coordinator.jobs().for_node(open.node.id());
             jobs.push(supervised(
                 &runner,
@@ -355,7 +356,8 @@ impl Assembly {
             report.arrival = reported.upgrade().and_then(|it| it.arrival_advice());
         });
         let runner = self.coordinator.jobs().for_node(node.id());
-        let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
+        let plane = self.plane.clone();
+        let layouts = Arc::clone(&self.options.layouts);
         let wanted = self.coordinator.layout_wanted();
         let shared = (plane, layouts, wanted, arrival, Arc::clone(node));
         supervised(&runner, "announce-address", stops, move |mut stops| {
@@ -450,7 +452,8 @@ impl Assembly {
         let pulse = Pulse::new(self.options.environment.now_ms());
         let runner = self.coordinator.jobs().for_node(node);
         supervised(&runner, "copy-keys", stops, move |stops| {
-            let (layouts, transport) = (Arc::clone(&layouts), Arc::clone(&transport));
+            let layouts = Arc::clone(&layouts);
+            let transport = Arc::clone(&transport);
             Arc::clone(&keyring).replicate(node, layouts, transport, pulse, stops)
         })
     }
@@ -470,10 +473,14 @@ impl Assembly {
         .with_view(node.conductor_view());
 
         let runner = self.coordinator.jobs().for_node(node.id());
-        let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
-        let (announced, monitored) = (Arc::clone(node), Arc::clone(node));
-        let (node, transport) = (Arc::clone(node), Arc::clone(&self.transport));
-        let (coordinator, until) = (Arc::clone(&self.coordinator), stops.clone());
+        let plane = self.plane.clone();
+        let layouts = Arc::clone(&self.options.layouts);
+        let announced = Arc::clone(node);
+        let monitored = Arc::clone(node);
+        let node = Arc::clone(node);
+        let transport = Arc::clone(&self.transport);
+        let coordinator = Arc::clone(&self.coordinator);
+        let until = stops.clone();
         vec![
             supervised(&runner, "conductor", stops, move |stops| {
                 conductor.clone().run(stops)

@@ -260,7 +260,8 @@ impl DiskFolders<'_> {
         let Some(inside) = folder.file_name().map(|name| self.data.join(name)) else {
             return folder.to_owned();
         };
-        let (there, here) = ((self.look)(folder), (self.look)(&inside));
+        let there = (self.look)(folder);
+        let here = (self.look)(&inside);
         let is_moved = match (there, here) {
             (Held::Disk(there), Held::Disk(here)) => there == here,
             (_, Held::Disk(_)) => true,

@@ -274,7 +274,8 @@ impl Node {
 
     /// Returns each disk that accepts no writes, with the reason.
     pub(crate) fn disk_faults(&self) -> Vec<(DiskId, DiskFault)> {
-        let (disks, layout) = (&self.inner.disks, self.layout());
+        let disks = &self.inner.disks;
+        let layout = self.layout();
         let owner = |disk| Some(layout.as_ref()?.node_of(disk)?.id);
         let open = disks.iter().filter_map(|disk| match disk.fault()?.0 {
             _ if owner(disk.id()).is_some_and(|it| it != self.id()) => {

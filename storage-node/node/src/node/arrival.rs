@@ -23,7 +23,8 @@ impl Node {
     /// Explains to an operator why the node has not taken its place in the layout yet, and what to do about it.
     #[must_use]
     pub fn arrival_advice(&self) -> Option<String> {
-        let (arrival, layout) = (self.inner.arrival.get()?, self.layout()?);
+        let arrival = self.inner.arrival.get()?;
+        let layout = self.layout()?;
         arrival.advice(&layout, self.disk_proof(&layout))
     }
 

@@ -38,7 +38,8 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
     report::progress(0, None, "bytes freed");
     let unpaced = RateLimiter::default();
     loop {
-        let (stats, room) = (disk.engine().stats(), room_of(disk));
+        let stats = disk.engine().stats();
+        let room = room_of(disk);
         let limiter = match is_behind(stats.live_bytes + stats.garbage_bytes, room) {
             true => &unpaced,
             // Wait only briefly for disk time, and then check again: clients may use up the free space meanwhile.

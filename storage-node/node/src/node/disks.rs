@@ -167,7 +167,8 @@ impl Disks {
     fn open_side_by_side(self: &Arc<Self>, patience: Option<Duration>) {
         let (told, heard) = mpsc::channel();
         for (at, slot) in self.slots.iter().enumerate() {
-            let (disks, told) = (Arc::clone(self), told.clone());
+            let disks = Arc::clone(self);
+            let told = told.clone();
             let run = move || {
                 disks.try_open(at);
                 drop(disks);
@@ -212,7 +213,8 @@ impl Disks {
 
     /// Tries a folder again until its disk is open, or turns out to be corrupt.
     pub(super) async fn reopen(self: &Arc<Self>, at: usize) {
-        let (slot, mut pause) = (&self.slots[at], RETRY_MIN);
+        let slot = &self.slots[at];
+        let mut pause = RETRY_MIN;
         if self.opener.config.engine.is_driven_by_caller {
             return;
         }
@@ -399,7 +401,8 @@ impl Opener {
     /// Records in an index folder which disk folder it belongs to. Fails if it belongs to another copy of the disk: a copy has
     /// the same id as its original, and must not overwrite the original's index.
     fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
-        let (note, own) = (index.join("owner"), disk.as_os_str().as_encoded_bytes());
+        let note = index.join("owner");
+        let own = disk.as_os_str().as_encoded_bytes();
         let noted = file::read(&note).map_err(|error| error.to_string())?;
         let owner = PathBuf::from(&*String::from_utf8_lossy(&noted.unwrap_or_default()));
         if owner == disk || !index.is_dir() {
@@ -414,7 +417,8 @@ impl Opener {
     }
 
     fn open(&self, slot: &Slot) -> Result<DiskReplica, NodeStartError> {
-        let (folder, config) = (&slot.folder, &self.config);
+        let folder = &slot.folder;
+        let config = &self.config;
         let name = folder.display().to_string();
         let may_create = !config.awaited.contains(folder) && !slot.is_settled();
         if !may_create {

@@ -64,7 +64,8 @@ impl Node {
         coordinator.add_reporter(move |report| report.nodes.push(id));
         let jobs = coordinator.jobs().for_node(id);
 
-        let (pace, disks) = (self.inner.config.join, &self.inner.disks);
+        let pace = self.inner.config.join;
+        let disks = &self.inner.disks;
         let ssds = disks.iter().filter(|it| !it.engine().does_seek());
         // The default rate limits grow with the number of disks, and an SSD counts twice. The rates that apply while clients
         // are active (the floors) do not grow, because they also protect the network.
@@ -323,7 +324,8 @@ impl Node {
                 let earlier = plans.remove(&disk.id()).filter(|_| !is_ordered);
                 let mut plan = SweepPlan::of(disk.id(), &layout, earlier);
                 board.progress().expect(plan.partition_count());
-                let (layout, progress) = (Arc::clone(&layout), board.progress());
+                let layout = Arc::clone(&layout);
+                let progress = board.progress();
                 rounds.begin(disk.id(), async move {
                     let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, scope, progress);
                     let report = disk.engine().while_available(Box::pin(sweep)).await;

@@ -20,7 +20,8 @@ const IDLE_PROBES: u32 = 7;
 impl Node {
     /// Watches the disks until `shutdown` turns true. Run it once, in its own task.
     pub async fn monitor_disks(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
-        let (node, disks) = (&*self, &self.inner.disks);
+        let node = &*self;
+        let disks = &self.inner.disks;
         let each = disks
             .slots()
             .iter()
@@ -47,7 +48,8 @@ impl Node {
 
     async fn probe(&self, slot: &Slot) {
         let disk = self.inner.disks.when_open(slot).await;
-        let (mut commits, mut idle) = (0, 0);
+        let mut commits = 0;
+        let mut idle = 0;
         loop {
             self.inner.pulse.wait(PROBE_EVERY).await;
             let before = std::mem::replace(&mut commits, disk.engine().stats().commits);

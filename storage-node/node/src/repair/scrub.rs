@@ -97,7 +97,8 @@ impl Scrubber<'_> {
         /// How often damaged chunks without another copy are queued for repair again.
         const JUDGE_EVERY: Duration = Duration::from_secs(60);
 
-        let (mut left, mut judged_at) = (PendingRepairs::default(), Instant::now());
+        let mut left = PendingRepairs::default();
+        let mut judged_at = Instant::now();
         loop {
             self.settle_left(disk, &mut left).await;
             if judged_at.elapsed() >= JUDGE_EVERY {

@@ -188,10 +188,8 @@ impl Excess {
         mine: &PartitionDigest,
         theirs: &PartitionDigest,
     ) -> Option<Self> {
-        let (mine, theirs) = (
-            Leaves::from_sums(&mine.chunks)?,
-            Leaves::from_sums(&theirs.chunks)?,
-        );
+        let mine = Leaves::from_sums(&mine.chunks)?;
+        let theirs = Leaves::from_sums(&theirs.chunks)?;
         Some(Self {
             rows: Leaves::default(),
             chunks: my_slot.difference(&mine, their_slot, &theirs),

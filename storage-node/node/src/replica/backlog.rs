@@ -30,7 +30,8 @@ pub(super) struct QueueBacklog {
 
 impl DiskReplica {
     pub(crate) fn backlog(&self, layout: &Layout) -> DiskBacklog {
-        let (now, placement) = (Instant::now(), layout.chunk_placement());
+        let now = Instant::now();
+        let placement = layout.chunk_placement();
         let mut backlog = DiskBacklog {
             disk: self.id(),
             ended_in: self.inner.members.ended(self.engine(), layout),

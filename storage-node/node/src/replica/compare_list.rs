@@ -67,7 +67,8 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     // Only the rows that differ have to fit in the reply, so the walk may collect more than one reply's worth.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {
-        let (key, accepted) = (&seen.row.key, seen.row.accepted);
+        let key = &seen.row.key;
+        let accepted = seen.row.accepted;
         let shard = seen.shard;
         if let Some(of_shard) = held.get_mut(usize::from(shard.0)) {
             of_shard.add(key, accepted, seen.prefix.is_some());
@@ -87,7 +88,8 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
         .map(|(claim, _)| claim.shard)
         .collect();
 
-    let (mut entries, mut bytes): (Vec<ListEntry>, usize) = (Vec::new(), 0);
+    let mut entries: Vec<ListEntry> = Vec::new();
+    let mut bytes: usize = 0;
     let mut examined_to = stopped_at;
     let all = all.into_iter();
     for (_, held) in all.filter(|(shard, _)| differing.contains(shard)) {

@@ -55,7 +55,8 @@ impl Deletions {
 
     /// Postpones the deletion of these bodies' chunks, whether it was requested already or not.
     pub(crate) fn hold(&self, bodies: &[BodyOwner], length: Duration) {
-        let (mut holds, until) = (self.holds.lock(), Instant::now() + length);
+        let mut holds = self.holds.lock();
+        let until = Instant::now() + length;
         for body in bodies {
             if holds.len() < HOLDS_MAX || holds.contains_key(body) {
                 let known = holds.entry(*body).or_insert(until);

@@ -56,7 +56,8 @@ impl DiskReplica {
         layout: Option<&Layout>,
         seen: Option<ChangeMark>,
     ) -> Result<DiskFeeds, NodeError> {
-        let (engine, clock_ms) = (self.engine().clone(), self.inner.environment.now_ms());
+        let engine = self.engine().clone();
+        let clock_ms = self.inner.environment.now_ms();
         let start = self.inner.start.id().0;
         let seen = seen.filter(|it| it.start == start).map(|it| it.count);
         let (count, changed_logs) = self.inner.log_changes.since(seen);
@@ -77,7 +78,8 @@ impl DiskReplica {
         &self,
         request: ListOutboxesRequest,
     ) -> Result<ListOutboxesReply, NodeError> {
-        let (engine, clock_ms) = (self.engine().clone(), self.inner.environment.now_ms());
+        let engine = self.engine().clone();
+        let clock_ms = self.inner.environment.now_ms();
         let scan = move || {
             let after = request.after.as_ref().map_or(&[][..], |it| it.as_bytes());
             let mut rows = engine.outbox_keys(Bound::Excluded((request.bucket, after)), PAGE)?;
@@ -137,7 +139,8 @@ fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, 
         let mut after = last.key.as_bytes();
         if examined >= SURVEYED_MAX {
             oldest.insert((last.bucket, None), 0);
-            (after, examined) = (AFTER_ALL_KEYS, 0);
+            after = AFTER_ALL_KEYS;
+            examined = 0;
         }
         page = engine.outbox_keys(Bound::Excluded((last.bucket, after)), PAGE)?;
     }

@@ -209,7 +209,8 @@ impl DiskReplica {
         examine: usize,
         whole: &Arc<BTreeSet<BucketId>>,
     ) -> Result<ScanBatch<WalkedRow, ScanCursor>, NodeError> {
-        let (engine, whole) = (self.inner.engine.clone(), Arc::clone(whole));
+        let engine = self.inner.engine.clone();
+        let whole = Arc::clone(whole);
         let walked = self
             .engine()
             .scanning(move || engine.walk_rows(after, examine, &whole));

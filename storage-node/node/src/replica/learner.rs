@@ -141,8 +141,10 @@ impl DiskReplica {
         }
 
         let engine = &self.inner.engine;
-        let (mut found, slice) = (Vec::new(), engine.time_slice());
-        let (mut state_bytes, mut body_bytes) = (0_usize, 0_usize);
+        let mut found = Vec::new();
+        let slice = engine.time_slice();
+        let mut state_bytes = 0_usize;
+        let mut body_bytes = 0_usize;
         for (to, partition, epoch, key) in &request.rows {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             let row = match is_this {
@@ -162,7 +164,8 @@ impl DiskReplica {
         }
 
         engine.prefetch_bodies(&found).await.map_err(node_error)?;
-        let (mut rows, slice) = (Vec::with_capacity(found.len()), engine.time_slice());
+        let mut rows = Vec::with_capacity(found.len());
+        let slice = engine.time_slice();
         let mut bodies = Vec::with_capacity(body_bytes);
         for row in found {
             if !rows.is_empty() && slice.is_over() {
@@ -209,7 +212,9 @@ impl DiskReplica {
         let mut after: Option<RowKey> = None;
         let mut dropped = 0;
         loop {
-            let (engine, wanted, from) = (self.inner.engine.clone(), masks.clone(), after);
+            let engine = self.inner.engine.clone();
+            let wanted = masks.clone();
+            let from = after;
             let scanned = self
                 .engine()
                 .scanning(move || {
@@ -239,7 +244,8 @@ impl DiskReplica {
         leaves: &LeafMasks,
         after: Option<ChunkId>,
     ) -> Result<ScanBatch<(ChunkId, PartitionId), ChunkId>, EngineError> {
-        let (engine, wanted) = (self.inner.engine.clone(), leaves.clone());
+        let engine = self.inner.engine.clone();
+        let wanted = leaves.clone();
         self.engine()
             .scanning(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE)))
             .await

@@ -16,7 +16,9 @@ impl DiskReplica {
         &self,
         request: LinkChunkRequest,
     ) -> Result<LinkChunkReply, NodeError> {
-        let (to, partition, id) = (request.to, request.partition, request.id);
+        let to = request.to;
+        let partition = request.partition;
+        let id = request.id;
         self.inner.members.settled(partition).await?;
         let guard = self.guard(to, partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {

@@ -319,7 +319,9 @@ impl Walk {
         mut see: impl FnMut(ListingItem) -> Result<usize, EngineError>,
     ) -> Result<Option<After>, EngineError> {
         let examine_limit = (request.examine_limit & !SPARSE_LISTING).clamp(1, EXAMINE_MAX);
-        let (mut live, mut entries, mut bytes): (usize, usize, usize) = (0, 0, 0);
+        let mut live: usize = 0;
+        let mut entries: usize = 0;
+        let mut bytes: usize = 0;
         let mut position = request.after.clone();
         loop {
             // Rows of deleted keys are sent too, so they count towards the size limits.

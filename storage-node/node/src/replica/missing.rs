@@ -367,7 +367,8 @@ impl DiskReplica {
                 after: before.map(|before| ChunkId(before.to_be_bytes())),
                 limit: 1,
             };
-            let (payload, deadline) = (Payload::new(), Duration::from_secs(10));
+            let payload = Payload::new();
+            let deadline = Duration::from_secs(10);
             let asked = call(transport, node.id, Lane::Repair, request, payload, deadline);
             match asked.await {
                 Ok((reply, _)) if reply.refused.is_empty() => {

@@ -201,7 +201,8 @@ impl DiskReplica {
         const MERGING: &str = "merging the restored copies";
         const ASKING: &str =
             "waiting for the control set to confirm that this is the newest copy of the disk";
-        let (engine, standing) = (&self.inner.engine, self.inner.start.standing());
+        let engine = &self.inner.engine;
+        let standing = self.inner.start.standing();
         match (standing, engine.stats().writes_closed, engine.unavailable()) {
             (StartStanding::Refused(fault, why), ..) => Some((fault, why)),
             (_, Some(why), _) | (_, None, Some(why))
@@ -279,7 +280,8 @@ impl DiskReplica {
 
     /// Adds this disk's progress as a new member to `reply`.
     pub(crate) fn sync_status(&self, layout: &Layout, reply: &mut SyncStatusReply) {
-        let (members, engine) = (&self.inner.members, &self.inner.engine);
+        let members = &self.inner.members;
+        let engine = &self.inner.engine;
         members.sync_status(engine, layout, reply);
     }
 

@@ -31,7 +31,8 @@ impl DiskReplica {
         let limit = usize::try_from(request.limit)
             .unwrap_or(ROWS_MAX)
             .clamp(1, ROWS_MAX);
-        let (engine, key) = (self.inner.engine.clone(), request.after.key.clone());
+        let engine = self.inner.engine.clone();
+        let key = request.after.key.clone();
         let scan = self
             .engine()
             .scanning(move || engine.scan_parts(bucket, &key, part.upload, part.number, limit));

@@ -19,7 +19,8 @@ impl DiskReplica {
         &self,
         request: FindPiecesRequest,
     ) -> Result<FindPiecesReply, NodeError> {
-        let (engine, joined) = (self.engine(), request.to.joined);
+        let engine = self.engine();
+        let joined = request.to.joined;
         let is_replaced = engine.partition(request.partition).joined > joined;
         if is_replaced || engine.lost_up_to(request.partition) >= Some(joined) {
             return Ok(FindPiecesReply::Ended);
@@ -36,7 +37,8 @@ impl DiskReplica {
         for id in ids.map_err(node_error)? {
             match engine.chunk_facts(id).await {
                 Ok(Some(facts)) if !self.is_damaged(id) => {
-                    let (len, digest) = (facts.len_bytes, facts.digest);
+                    let len = facts.len_bytes;
+                    let digest = facts.digest;
                     held.push((ChunkRef { id, len, digest }, facts.owner));
                 }
                 Ok(_) | Err(EngineError::Corrupt { .. }) => {}

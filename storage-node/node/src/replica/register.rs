@@ -29,7 +29,8 @@ impl DiskReplica {
         let claim = &request.claim;
         self.adopt_generation(key.bucket, claim.generation).await?;
 
-        let (mut may_hold, mut place) = (true, None);
+        let mut may_hold = true;
+        let mut place = None;
         loop {
             self.inner.members.settled(request.partition).await?;
             let found = self.find_row(key).await?;
@@ -231,7 +232,8 @@ impl DiskReplica {
     ) -> Result<(), EngineError> {
         let done = commit.await;
         drop(room);
-        let (key, ballot) = (&request.key, request.claim.ballot);
+        let key = &request.key;
+        let ballot = request.claim.ballot;
         self.inner.slots.lock(key).decided(key, ballot, &done);
         if done.is_ok() && may_name_chunks {
             self.note_chunks(request.partition, key, &request.state);

@@ -16,7 +16,8 @@ pub(super) fn hold(node: &Node, request: &HoldBodiesRequest) -> HoldBodiesReply 
 }
 
 pub(super) fn held(node: &Node, request: HeldBodiesRequest) -> HeldBodiesReply {
-    let (disks, mut held) = (node.disks_open(), request.bodies);
+    let disks = node.disks_open();
+    let mut held = request.bodies;
     held.retain(|body| {
         let mut all = disks.iter();
         all.any(|disk| disk.deletions().held_until(*body).is_some())

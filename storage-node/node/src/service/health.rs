@@ -75,7 +75,8 @@ fn disk_health(disk: &DiskReplica) -> DiskHealth {
     let engine = disk.engine();
     let times = engine.sync_times();
     let us = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    let (free_bytes, reserve_bytes) = (engine.free_bytes(), engine.reserve_bytes());
+    let free_bytes = engine.free_bytes();
+    let reserve_bytes = engine.reserve_bytes();
     DiskHealth {
         disk: disk.id(),
         syncs: u32::try_from(times.syncs).unwrap_or(u32::MAX),

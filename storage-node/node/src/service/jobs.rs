@@ -39,7 +39,8 @@ pub(super) fn list(node: &Node) -> ListJobsReply {
 }
 
 pub(super) fn list_processes(node: &Node) -> ListProcessesReply {
-    let (own, faults) = (node.process_report(), node.disk_faults());
+    let own = node.process_report();
+    let faults = node.disk_faults();
     let reports = node.gateway_reports().lock();
     let gateways = reports.iter().filter_map(|(id, (at, jobs, report))| {
         Some(ProcessState {

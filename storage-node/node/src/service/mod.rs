@@ -49,7 +49,8 @@ impl Service for Node {
             return Box::pin(std::future::ready(Err(refused)));
         }
 
-        let (node, timer) = (self.clone(), self.time_served(&request));
+        let node = self.clone();
+        let timer = self.time_served(&request);
         let share = share_of(&request).and_then(|share| Some((share, self.coordinator()?)));
         // The future of `answer` is as large as its largest branch. So the most frequent requests get small futures of their
         // own.

@@ -219,7 +219,8 @@ impl Pass<'_> {
     }
 
     fn begin_chunks(&mut self) -> Stage {
-        let (environment, pace) = (&self.collector.environment, &self.collector.pace);
+        let environment = &self.collector.environment;
+        let pace = &self.collector.pace;
         let count = self.disk.engine().stats().chunks;
         let is_for_many_passes = count > u64::try_from(pace.chunks_at_once).unwrap_or(u64::MAX);
         self.memory.begin_chunks(pace.chunks_rest(), || {
@@ -554,7 +555,9 @@ impl Pass<'_> {
     }
 
     async fn step_chunks(&mut self, after: Option<ChunkId>) {
-        let (layout, disk, memory) = (self.layout, self.disk, &*self.memory);
+        let layout = self.layout;
+        let disk = self.disk;
+        let memory = &*self.memory;
         let wanted = |chunk: ChunkId, partition: PartitionId| {
             let rule = layout.rule(partition);
             rule.is_some_and(|rule| has_turn(&rule, disk.id(), memory.chunk_pass))

@@ -9,9 +9,11 @@ impl Pass<'_> {
     /// Removes a key's references to abandoned rewrites, and to bodies that rewrites have replaced. The chunk scan then deletes
     /// their chunks as unreferenced.
     pub(super) async fn finish_rewrites(&self, row: &WalkedRow) -> Result<(), ReadError> {
-        let (coordinator, pace) = (&self.collector.coordinator, &self.collector.pace);
+        let coordinator = &self.collector.coordinator;
+        let pace = &self.collector.pace;
         let rewrites = self.disk.own_state(&row.key).unwrap_or_default().rewrites();
-        let (now_ms, age_ms) = (self.collector.environment.now_ms(), pace.orphan_age_ms());
+        let now_ms = self.collector.environment.now_ms();
+        let age_ms = pace.orphan_age_ms();
         let bucket = self
             .bucket_of(row.key.bucket, row.partition, &row.key)
             .await?;

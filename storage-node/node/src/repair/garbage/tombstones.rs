@@ -42,7 +42,8 @@ struct Members {
 impl Members {
     /// Looks up the members in the layout. Returns `None` while the partition is moving.
     fn of(layout: &Layout, partition: PartitionId) -> Option<Self> {
-        let (row, rule) = (layout.row(partition)?, layout.rule(partition)?);
+        let row = layout.row(partition)?;
+        let rule = layout.rule(partition)?;
         if rule.is_joint() {
             return None;
         }

@@ -57,22 +57,26 @@ impl Joiner {
     /// Copies the chunks, and fails the partitions in which that is not possible.
     pub(super) async fn copy_chunks(&self, batch: &mut Batch<'_>) {
         let mut answered = BTreeSet::new();
-        let (mut cursors, mut left) = (Vec::new(), Vec::new());
+        let mut cursors = Vec::new();
+        let mut left = Vec::new();
         for (&disk, source) in &batch.sources {
-            let (after, shown) = (None, source.of.keys().copied().collect());
+            let after = None;
+            let shown = source.of.keys().copied().collect();
             cursors.push(Cursor { disk, after, shown });
         }
 
         while !cursors.is_empty() {
             let mut window = self.list_window(batch, &mut cursors, &mut answered).await;
-            let (shared, is_copying) = (&*batch, &AtomicBool::new(true));
+            let shared = &*batch;
+            let is_copying = &AtomicBool::new(true);
             let copy = |holder, one| self.copy_chunk(shared, is_copying, holder, one).boxed();
             let own = (shared.disk.id(), shared.limiter);
             left.extend(self.transfer(own, &mut window, copy).await);
         }
 
         for lacking in left {
-            let (chunk, is_nowhere) = (lacking.chunk.id, lacking.holders.is_empty());
+            let chunk = lacking.chunk.id;
+            let is_nowhere = lacking.holders.is_empty();
             // The chunk has been deleted, or was copied from another holder that listed it later.
             if (is_nowhere && !lacking.is_damaged) || batch.disk.has_chunk(chunk) {
                 continue;
@@ -215,7 +219,9 @@ impl Joiner {
     }
 
     async fn fetch_one(&self, batch: &Batch<'_>, from: &Source, one: &ChunkToCopy) -> FetchOutcome {
-        let (partition, chunk, owner) = (one.partition, one.chunk, &one.owner);
+        let partition = one.partition;
+        let chunk = one.chunk;
+        let owner = &one.owner;
         let (Some(to), Some(learning)) = (from.of.get(&partition), batch.learning.get(&partition))
         else {
             return FetchOutcome::Failed("its partition is not being copied".to_owned());

@@ -51,7 +51,8 @@ impl Joiner {
     pub(crate) async fn merge(&self, disk: &DiskReplica, layout: &Layout) -> bool {
         let learning = |&(partition, own): &(PartitionId, Replica)| {
             let row = layout.row(partition)?;
-            let (epoch, old) = (row.epoch, layout.replicas_of(row.deciders()));
+            let epoch = row.epoch;
+            let old = layout.replicas_of(row.deciders());
             let learning = Learning {
                 partition,
                 epoch,
@@ -121,7 +122,8 @@ impl Merge<'_> {
         let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
         for entry in &self.layout.disks {
-            let (disk, node) = (entry.id, &self.layout.nodes[usize::from(entry.node)]);
+            let disk = entry.id;
+            let node = &self.layout.nodes[usize::from(entry.node)];
             let is_out = entry.standing == DiskStanding::Out;
             if is_out && node.standing == NodeStanding::Out {
                 continue;
@@ -150,7 +152,8 @@ impl Merge<'_> {
                 highest.floor = highest.floor.max(floor).max(Ballot::last_at(facts.horizon));
                 highest.bound = highest.bound.max(bound);
 
-                let (own, past) = (self.disk.engine().digest(id), reply.mark.rows.remove(&id));
+                let own = self.disk.engine().digest(id);
+                let past = reply.mark.rows.remove(&id);
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
                 // A row that a copy lacks may have been deleted, but only if that disk was a full member (it has a `past`). For
@@ -193,7 +196,8 @@ impl Merge<'_> {
         for (disk, wanted) in scans {
             let mut next = Some(None);
             while let Some(after) = next {
-                let (wanted, limit) = (wanted.clone(), PIECE);
+                let wanted = wanted.clone();
+                let limit = PIECE;
                 let request = ScanChunksRequest {
                     wanted,
                     after,
@@ -211,7 +215,8 @@ impl Merge<'_> {
     }
 
     async fn take_chunk(&self, from: DiskId, chunk: &ChunkRef, of: &ChunkOwner) -> MergeResult<()> {
-        let (disk, id) = (self.disk, chunk.id);
+        let disk = self.disk;
+        let id = chunk.id;
         let partition = disk.partition_of_chunk(id);
         let to = partition.and_then(|it| self.partitions.get(&it));
         let Some((to, node)) = to.zip(self.layout.node_of(from)) else {

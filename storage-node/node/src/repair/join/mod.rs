@@ -181,7 +181,8 @@ impl Joiner {
 
         let copying = some.iter().map(|one| one.partition).collect();
         let (finish, finished) = oneshot::channel();
-        let (mut has_copied, mut has_yielded) = (false, false);
+        let mut has_copied = false;
+        let mut has_yielded = false;
         let steps = self.totals.lock().steps;
         let copy = async {
             for group in groups {

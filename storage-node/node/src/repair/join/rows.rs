@@ -135,7 +135,8 @@ impl Joiner {
         };
         let page = self.scan(batch, source.node, request, cursor.after.is_some());
         let Ok(reply) = page.await else {
-            (cursor.is_done, cursor.has_failed) = (true, true);
+            cursor.is_done = true;
+            cursor.has_failed = true;
             cursor.queue.clear();
             return;
         };
@@ -157,7 +158,9 @@ impl Joiner {
     /// a row was overwritten, perhaps by a write that never reaches a majority, so skipping it could lose the agreed value.
     async fn copy(&self, batch: &mut Batch<'_>, wanted: &mut Window<RowToCopy>) {
         let failures = Mutex::new(std::mem::take(&mut batch.failed));
-        let (shared, failed, own) = (&*batch, &failures, batch.disk.id());
+        let shared = &*batch;
+        let failed = &failures;
+        let own = batch.disk.id();
         let copy = |holder, rows| self.copy_stretch(shared, failed, holder, rows).boxed();
         let left = self.transfer((own, shared.limiter), wanted, copy).await;
         batch.failed = failures.into_inner();
@@ -202,7 +205,8 @@ impl Joiner {
                 other => break other.is_err_and(|error| is_silence(&error)),
             };
 
-            let (reached, mut taken) = (reply.rows.len().min(rows.len()), Vec::new());
+            let reached = reply.rows.len().min(rows.len());
+            let mut taken = Vec::new();
             for ((index, row), fetched) in rows.drain(..reached).zip(reply.rows) {
                 let whole = fetched.and_then(|fetched| {
                     let len = usize::try_from(fetched.body_len).ok()?;
@@ -236,7 +240,9 @@ impl Joiner {
         let cost = rows.len() as u64 * ROW_COST_BYTES;
         batch.limiter.give_way(cost).await;
 
-        let (mut sizes, mut copies, mut spent) = (Vec::new(), Vec::new(), 0);
+        let mut sizes = Vec::new();
+        let mut copies = Vec::new();
+        let mut spent = 0;
         for (row, fetched, body) in rows {
             let learning = &batch.learning[&row.partition];
             sizes.push((row.partition, fetched.state.len() + body.len()));
@@ -263,7 +269,8 @@ impl Joiner {
         let under_way = open
             .into_iter()
             .filter(|(_, partition)| !batch.failed.contains_key(partition));
-        let (disk, limiter) = (batch.disk, batch.limiter);
+        let disk = batch.disk;
+        let limiter = batch.limiter;
         let ended = stream::iter(under_way)
             .map(|(row, partition)| async move {
                 limiter.give_way(SETTLING_COST_BYTES).await;

@@ -35,14 +35,18 @@ impl Joiner {
         window.sort(positions);
 
         let at_once = T::AT_ONCE * (self.window_bytes / BYTES_PER_DEPTH).clamp(1, 4);
-        let (window, turns) = (Mutex::new(window), Semaphore::new(at_once));
+        let window = Mutex::new(window);
+        let turns = Semaphore::new(at_once);
         loop {
             let holders = window.lock().next_round();
             if holders.is_empty() {
                 return window.into_inner().into_rest();
             }
 
-            let (window, turns, copy, mut workers) = (&window, &turns, &copy, Vec::new());
+            let window = &window;
+            let turns = &turns;
+            let copy = &copy;
+            let mut workers = Vec::new();
             for holder in holders.repeat(PER_HOLDER) {
                 workers.push(async move {
                     while let Ok(_turn) = turns.acquire().await {

@@ -90,7 +90,8 @@ impl<T: Wanted> Window<T> {
 
     /// Takes the next items to fetch from `holder`, if any are left. No holder is given the same item twice.
     pub(super) fn take(&mut self, holder: Holder) -> Option<Stretch<T>> {
-        let (queue, mut stretch) = (self.queues.get_mut(&holder)?, Stretch::new());
+        let queue = self.queues.get_mut(&holder)?;
+        let mut stretch = Stretch::new();
         while stretch.len() < T::STRETCH
             && let Some(index) = queue.ahead.pop_front()
         {

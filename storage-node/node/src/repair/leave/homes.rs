@@ -164,7 +164,8 @@ impl<'a> HandoverCheck<'a> {
     /// chunk, nothing needs the chunk, or this copy is damaged.
     async fn is_home(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
         let homes = self.homes_of(partition);
-        let (mut holders, mut without) = (0, Vec::new());
+        let mut holders = 0;
+        let mut without = Vec::new();
         for home in &homes {
             let request = FetchChunkRequest {
                 to: home.to,

@@ -74,7 +74,8 @@ impl Rebuilder<'_> {
         layout: &Layout,
         learning: &BTreeMap<PartitionId, Learning>,
     ) -> BTreeMap<PartitionId, String> {
-        let (failed, mut partitions) = (Failures::default(), Vec::new());
+        let failed = Failures::default();
+        let mut partitions = Vec::new();
         for (id, one) in learning {
             match PoolPartition::of(layout, *id) {
                 Some(partition) => partitions.push((partition, one)),

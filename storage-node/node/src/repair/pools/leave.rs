@@ -31,7 +31,8 @@ impl Rebuilder<'_> {
         let doubtful = self.doubtful_leaves(&partition).await.unwrap_or(u32::MAX);
         let doubtful = LeafMasks::from([(id, doubtful)]);
         let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
-        let (mut after, mut may_delete) = (None, true);
+        let mut after = None;
+        let mut may_delete = true;
         loop {
             let scanned = self.disk.chunks_in(&doubtful, after).await?;
             for (id, _) in scanned.found {
@@ -70,7 +71,8 @@ impl Rebuilder<'_> {
             members.push((pool_slot(&partition.slots, partition.id, slot), sums));
         }
         let own = self.disk.engine().digest(partition.id).chunks;
-        let (mut unmatched, mut differing) = (u32::MAX, 0);
+        let mut unmatched = u32::MAX;
+        let mut differing = 0;
         for ((slot, sums), (next, next_sums)) in members.iter().zip(members.iter().cycle().skip(1))
         {
             unmatched &= own.differing(sums);
@@ -87,7 +89,9 @@ impl Rebuilder<'_> {
         survey: &mut Survey<'_>,
         owners: &mut OwnerCache<'_>,
     ) -> Result<bool, EngineError> {
-        let (engine, piece, id) = (self.disk.engine(), id.piece(), ChunkId(id.to_bytes()));
+        let engine = self.disk.engine();
+        let piece = id.piece();
+        let id = ChunkId(id.to_bytes());
         let recipients = survey.recipients(piece);
         if recipients.is_empty() && survey.may_release(piece) {
             return Ok(true);
@@ -102,7 +106,8 @@ impl Rebuilder<'_> {
             return Ok(true);
         }
 
-        let (len, digest) = (facts.len_bytes, facts.digest);
+        let len = facts.len_bytes;
+        let digest = facts.digest;
         for to in recipients {
             let Some(data) = engine.chunk(id, 0..len).await? else {
                 return Ok(true);

@@ -78,7 +78,8 @@ impl Rebuilder<'_> {
         let is_news = self.disk.rebuilds().keep_lost(chunk, due);
         if is_news {
             self.joiner.totals.lock().pools.unrecoverable += 1;
-            let (id, what) = (ChunkId(chunk.to_bytes()), "has too few fragments");
+            let id = ChunkId(chunk.to_bytes());
+            let what = "has too few fragments";
             report_chunk(&self.joiner.coordinator, id, owner, what);
         }
     }
@@ -140,7 +141,8 @@ impl Rebuilder<'_> {
         member: &PoolMembership<'_>,
         inventory: &mut Inventory<'_>,
     ) -> Result<(), RebuildError> {
-        let (partition, own) = (&member.partition, member.own);
+        let partition = &member.partition;
+        let own = member.own;
         self.repair_chunk(partition, own, inventory).await?;
         let survey = &inventory.survey;
         if survey.is_complete() {

@@ -141,7 +141,8 @@ impl<'a> Rebuilder<'a> {
         partition: &'p PoolPartition<'_>,
         chunk: PieceId,
     ) -> Inventory<'p> {
-        let (members, id) = (partition.members(), ChunkId(chunk.to_bytes()));
+        let members = partition.members();
+        let id = ChunkId(chunk.to_bytes());
         let replies = join_all(
             members
                 .iter()
@@ -183,7 +184,8 @@ impl<'a> Rebuilder<'a> {
         own: Replica,
         inventory: &mut Inventory<'_>,
     ) -> Result<u64, RebuildError> {
-        let (mut fetched, mut written) = (BTreeMap::new(), 0);
+        let mut fetched = BTreeMap::new();
+        let mut written = 0;
         // The loop ends, because each round either stores a missing piece or rules out a source.
         loop {
             let (piece, from) = match inventory.survey.next_step(own) {
@@ -203,7 +205,8 @@ impl<'a> Rebuilder<'a> {
                 continue;
             };
 
-            let (code, first) = (partition.slots.code(), from[0].1);
+            let code = partition.slots.code();
+            let first = from[0].1;
             let len = sources.iter().map(|(_, data)| data.len()).sum();
             let made = process_bytes(len, move || make(code, piece, first, sources)).await;
             let (made, data) = made.map_err(|error| {

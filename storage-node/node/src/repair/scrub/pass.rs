@@ -274,8 +274,9 @@ impl Pass<'_> {
         const LOOK: Duration = Duration::from_millis(250);
         const TRY_AGAIN: Duration = Duration::from_secs(5);
 
-        let (mut last, mut progress, mut tried) =
-            (self.mending.left(), Instant::now(), Instant::now());
+        let mut last = self.mending.left();
+        let mut progress = Instant::now();
+        let mut tried = Instant::now();
         loop {
             self.mending
                 .settle(self.disk, &mut self.under_way.pass.counts)?;
@@ -286,7 +287,8 @@ impl Pass<'_> {
                 return Ok(());
             }
             if left < last {
-                (last, progress) = (left, Instant::now());
+                last = left;
+                progress = Instant::now();
             }
             if left == self.mending.unrecoverable(self.disk).len() {
                 tracing::error!(disk = %self.disk.id(), left, "no other disk has a copy of some damaged chunks");
@@ -338,7 +340,8 @@ impl Pass<'_> {
         }
 
         let unrecoverable = self.mending.unrecoverable(self.disk);
-        let (mut pinned, mut stuck) = (0, BTreeSet::new());
+        let mut pinned = 0;
+        let mut stuck = BTreeSet::new();
         for (number, places) in bad_segments {
             if self.engine().segments_left(&[number]) == 0 {
                 self.under_way.pass.counts.mended += places;

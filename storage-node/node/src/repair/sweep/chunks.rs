@@ -32,7 +32,8 @@ impl Sweeper {
         let partitions = differing.iter().map(|one| (one.pair.partition, one.pair));
         let pairs: HashMap<PartitionId, Pair> = partitions.collect();
         let mut diff = Diff::new();
-        let (mut my_after, mut their_after): (Option<ChunkId>, Option<ChunkId>) = (None, None);
+        let mut my_after: Option<ChunkId> = None;
+        let mut their_after: Option<ChunkId> = None;
         // A chunk whose body is still being written is not referenced yet; the writer's hints and the next sweep handle it.
         let mut owners = OwnerCache::new(&self.coordinator, disk);
         while !diff.is_done() {
@@ -53,7 +54,8 @@ impl Sweeper {
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
 
-            let (mut entries, mut lacking) = (Vec::new(), Vec::new());
+            let mut entries = Vec::new();
+            let mut lacking = Vec::new();
             for (chunk, owner) in reply.chunks {
                 let pair = disk
                     .partition_of_chunk(chunk.id)

@@ -145,7 +145,8 @@ fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pai
             joined: member.joined,
         })
     };
-    let (mine, theirs) = (replica(mine)?, replica(theirs)?);
+    let mine = replica(mine)?;
+    let theirs = replica(theirs)?;
     let slot = |member: Replica| PoolSlot::of(layout, partition, member.disk);
     Some(Pair {
         partition,

@@ -29,7 +29,8 @@ impl Sweeper {
         }
 
         let mut diff = Diff::new();
-        let (mut my_after, mut their_after): (Option<RowKey>, Option<RowKey>) = (None, None);
+        let mut my_after: Option<RowKey> = None;
+        let mut their_after: Option<RowKey> = None;
         while !diff.is_done() {
             let is_mine = diff.wants_mine();
             let request = ScanRowsRequest {

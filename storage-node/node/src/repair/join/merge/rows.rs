@@ -28,7 +28,8 @@ impl Merge<'_> {
         let mut listed: BTreeMap<_, Listed> = BTreeMap::new();
 
         while let Some(((_, disk), after)) = cursors.pop_first() {
-            let (wanted, limit) = (scans[&disk].clone(), PIECE);
+            let wanted = scans[&disk].clone();
+            let limit = PIECE;
             let request = ScanRowsRequest {
                 wanted,
                 after,
@@ -67,7 +68,8 @@ impl Merge<'_> {
         let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(it)));
         let fetched = try_join_all(Vec::from_iter(fetches)).await?;
 
-        let (mut doubted, mut stores) = (Vec::new(), Vec::new());
+        let mut doubted = Vec::new();
+        let mut stores = Vec::new();
         for (listed @ (key, id, _), fetched) in rows.iter().zip(fetched) {
             let (Some((mut row, mut body)), Some(to)) = (fetched, self.partitions.get(id)) else {
                 continue;
