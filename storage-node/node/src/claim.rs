@@ -52,12 +52,12 @@ pub(crate) async fn claim_disk(
         let (control, _) = layout.control_ids();
         // All disks try the nodes in the same order, so that one node can decide their claims together.
         let asked = control[turn % control.len()];
-        match ask((node.id(), disk), transport, asked, given_up).await {
-            Ok((taken_at, ClaimAnswer::Taken)) => {
+        match ask(node.id(), disk, transport, asked, given_up).await {
+            Ok((confirmed_at, ClaimAnswer::Taken)) => {
                 // Wait until this node has the layout that confirms the start. If a forced recovery later builds on this node's
                 // layout, it then knows about the start.
-                layout_from(&mut layouts, taken_at).await;
-                if finish(disk, taken_at).await {
+                layout_from(&mut layouts, confirmed_at).await;
+                if finish(disk, confirmed_at).await {
                     return;
                 }
                 return std::future::pending().await;
@@ -124,7 +124,8 @@ async fn layout_from(
 }
 
 async fn ask(
-    (node, disk): (NodeId, &DiskReplica),
+    node: NodeId,
+    disk: &DiskReplica,
     transport: &dyn Transport,
     control: NodeId,
     given_up: Option<Epoch>,
@@ -192,7 +193,7 @@ fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks. If you \
                        restored a backup, stop every node and run `ringfort cluster restore` on each";
-    if disk.is_over().is_none() {
+    if disk.why_out_of_service().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());
     }

@@ -14,7 +14,7 @@ pub(crate) use compaction::make_room;
 
 use crate::repair::{
     GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubBoard, ScrubPace, SweepBoard, SweepPace,
-    SweepTotals, kept_on,
+    SweepTotals, read_scrub_state,
 };
 use crate::replica::DiskReplica;
 use crate::service::GatewayReports;
@@ -183,7 +183,7 @@ impl Node {
         let scrubs = Arc::<Mutex<ScrubBoard>>::default();
         let board = Arc::clone(&scrubs);
         let on_open: OnOpen = Arc::new(move |disk| {
-            let kept = kept_on(disk.engine());
+            let kept = read_scrub_state(disk.engine());
             board.lock().load_saved(disk.id(), kept, every_ms);
         });
 
@@ -404,7 +404,7 @@ impl Node {
 
     /// Confirms the disks' starts without a control set.
     #[cfg(test)]
-    pub(crate) fn take_disks_for_test(&self) {
+    pub(crate) fn confirm_disks_for_test(&self) {
         for disk in self.inner.disks.iter() {
             let done = disk.start().finish((ringfort_ring::id::Era(0), 0));
             done.expect("the folder can be written");

@@ -36,7 +36,7 @@ impl Node {
             // A forced recovery erases the confirmed starts from the layout. In that case, rely on the disk's own status.
             let has_passed = entry
                 .boot
-                .map_or(disk.is_taken(), |it| it == disk.start().id());
+                .map_or(disk.is_confirmed(), |it| it == disk.start().id());
             counts.then(|| match disk.fault() {
                 _ if has_passed => DiskProof::Passed,
                 Some((DiskFault::OldCopy | DiskFault::Superseded, _)) => DiskProof::Outdated,

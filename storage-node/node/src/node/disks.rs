@@ -160,7 +160,7 @@ impl Disks {
             let patience = is_member.then_some(config.engine.awaited_for);
             disks.open_side_by_side(patience);
         }
-        disks.judge()?;
+        disks.check_may_start()?;
         Ok(disks)
     }
 
@@ -274,7 +274,7 @@ impl Disks {
     }
 
     /// Fails if the node must not start: a disk belongs to another cluster, or all disks have failed to open.
-    fn judge(&self) -> Result<(), NodeStartError> {
+    fn check_may_start(&self) -> Result<(), NodeStartError> {
         let failed = || self.slots.iter().filter_map(Slot::failure);
         let is_anothers =
             |error: &NodeStartError| matches!(error, NodeStartError::OtherCluster { .. });

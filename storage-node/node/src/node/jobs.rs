@@ -282,7 +282,7 @@ impl Node {
     /// unavailable, or may be old copies whose data cannot be trusted.
     fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
-        let free = disks.filter(|disk| disk.is_taken() && !rounds.is_busy(disk.id()));
+        let free = disks.filter(|disk| disk.is_confirmed() && !rounds.is_busy(disk.id()));
         let free = free.filter(|disk| disk.engine().unavailable().is_none());
         free.cloned().collect()
     }
@@ -389,11 +389,11 @@ impl Node {
             adoptions.mark_unchanged();
             let layout = self.layout();
             let mut joined = BatchOutcome::Idle;
-            let layout = layout.filter(|_| disk.is_taken());
+            let layout = layout.filter(|_| disk.is_confirmed());
             let basis = layout.as_ref().map(|layout| disk.basis(layout));
             let is_due = quiet
                 .as_mut()
-                .is_none_or(|(of, late)| basis != Some(*of) || late.are_to_be_sought(written));
+                .is_none_or(|(of, late)| basis != Some(*of) || late.is_check_due(written));
 
             if let Some((layout, basis)) = layout.zip(basis).filter(|_| is_due) {
                 let late = LateWrites::after(written());
@@ -466,7 +466,8 @@ impl Node {
                 });
             }
 
-            for (disk, (memory, report)) in rounds.end().await.0 {
+            let (ended, _) = rounds.end().await;
+            for (disk, (memory, report)) in ended {
                 memories.insert(disk, memory);
                 whole.add(&report);
             }

@@ -26,7 +26,7 @@ impl LateWrites {
     }
 
     /// Whether the next check is due: enough time has passed, and the disk has been written to since the last one.
-    pub(super) fn are_to_be_sought(&mut self, written: impl FnOnce() -> WriteCounters) -> bool {
+    pub(super) fn is_check_due(&mut self, written: impl FnOnce() -> WriteCounters) -> bool {
         if self.asked_at.elapsed() < LOOK_EVERY {
             return false;
         }
@@ -43,9 +43,9 @@ mod tests {
     async fn they_are_sought_now_and_then_and_only_after_a_write() {
         let mut late = LateWrites::after((5, 0));
         tokio::time::advance(LOOK_EVERY).await;
-        assert!(!late.are_to_be_sought(|| (5, 0)));
-        assert!(!late.are_to_be_sought(|| (6, 0)));
+        assert!(!late.is_check_due(|| (5, 0)));
+        assert!(!late.is_check_due(|| (6, 0)));
         tokio::time::advance(LOOK_EVERY).await;
-        assert!(late.are_to_be_sought(|| (6, 0)));
+        assert!(late.is_check_due(|| (6, 0)));
     }
 }

@@ -39,7 +39,7 @@ impl Node {
     pub(crate) fn backlog(&self) -> BacklogReply {
         let mut disks = self.disks_open();
         let is_first_start = disks.iter().all(|disk| disk.start().known().is_empty());
-        disks.retain(|disk| disk.is_taken() && disk.engine().unavailable().is_none());
+        disks.retain(|disk| disk.is_confirmed() && disk.engine().unavailable().is_none());
         let disks = self.layout().map_or_else(Vec::new, |layout| {
             disks.iter().map(|disk| disk.backlog(&layout)).collect()
         });
@@ -98,6 +98,7 @@ fn needs_moves(layout: &Layout) -> bool {
 }
 
 fn has_move_ended(before: &Layout, after: &Layout) -> bool {
-    let [before, after] = [before, after].map(|layout| layout.rows.iter().map(Row::deciders));
+    let before = before.rows.iter().map(Row::deciders);
+    let after = after.rows.iter().map(Row::deciders);
     before.ne(after)
 }

@@ -307,7 +307,7 @@ async fn a_node_serves_while_a_disk_is_being_opened() {
 async fn a_disk_that_hangs_keeps_no_other_from_its_jobs() {
     let rig = Rig::new();
     let node = rig.open().await;
-    node.take_disks_for_test();
+    node.confirm_disks_for_test();
     let disks = node.disks();
     let transport = LocalTransport::new();
     transport.insert(node.id(), Arc::clone(&node) as _);

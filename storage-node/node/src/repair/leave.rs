@@ -73,7 +73,9 @@ impl Leaver {
         for (partition, facts) in left {
             if now >= *self.due.entry(partition).or_insert(now + grace) {
                 match joiner.awaits_merge(layout, partition).await {
-                    true => _ = self.due.insert(partition, now + self.grace),
+                    true => {
+                        self.due.insert(partition, now + self.grace);
+                    }
                     false => due.push((partition, facts)),
                 }
             }

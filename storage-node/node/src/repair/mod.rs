@@ -24,6 +24,6 @@ pub(crate) use join::{BatchOutcome, Joiner};
 pub(crate) use leave::{LEAVE_GRACE, Leaver};
 pub(crate) use losses::judge_unfetchable;
 pub(crate) use pools::Rebuilder;
-pub(crate) use scrub::{ScrubBoard, Scrubber, kept_on};
+pub(crate) use scrub::{ScrubBoard, Scrubber, read_scrub_state};
 pub(crate) use sweep::{Plan as SweepPlan, Scope as SweepScope, Sweeper, sweep_disk};
 pub(crate) use sweep_board::SweepBoard;

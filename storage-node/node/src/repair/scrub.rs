@@ -81,7 +81,7 @@ pub(crate) struct Scrubber<'a> {
 }
 
 /// The scrub state saved on a disk. Blocks.
-pub(crate) fn kept_on(engine: &Engine) -> SavedScrubState {
+pub(crate) fn read_scrub_state(engine: &Engine) -> SavedScrubState {
     let kept = engine.read_note();
     let kept = kept.and_then(|bytes| postcard::from_bytes(&bytes).ok());
     kept.unwrap_or_default()

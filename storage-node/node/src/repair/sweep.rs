@@ -184,7 +184,8 @@ impl Excess {
 
     /// Like [`Excess::of`] for two members of an erasure-coded partition, which hold different pieces of the same chunks.
     fn in_pool(
-        (my_slot, their_slot): (PoolSlot, PoolSlot),
+        my_slot: PoolSlot,
+        their_slot: PoolSlot,
         mine: &PartitionDigest,
         theirs: &PartitionDigest,
     ) -> Option<Self> {
@@ -228,7 +229,7 @@ pub(crate) async fn sweep_disk(
         };
 
         let unequal = sweeper
-            .first_look(disk, (node, neighbour), layout, shared, &mut report)
+            .first_look(disk, node, neighbour, layout, shared, &mut report)
             .await;
         let mut differing = sweeper
             .second_look(disk, node, unequal, scope, &mut report)
@@ -267,7 +268,8 @@ impl Sweeper {
     async fn first_look(
         &self,
         disk: &DiskReplica,
-        (node, neighbour): (NodeId, DiskId),
+        node: NodeId,
+        neighbour: DiskId,
         layout: &Layout,
         shared: &mut Neighbour,
         report: &mut SweepReport,
@@ -362,7 +364,9 @@ impl Sweeper {
             for pair in pairs {
                 let excess = match digests.next() {
                     Some((Some(mine), Some(theirs))) => match pair.slots {
-                        Some(slots) => Excess::in_pool(slots, &mine, &theirs),
+                        Some((my_slot, their_slot)) => {
+                            Excess::in_pool(my_slot, their_slot, &mine, &theirs)
+                        }
                         None if mine == theirs => continue,
                         None => Excess::of(&mine, &theirs),
                     },

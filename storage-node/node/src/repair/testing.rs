@@ -64,7 +64,7 @@ impl Cluster {
             let (environment, shown) = (environment.clone(), shown.clone());
             let opened = spawn_blocking(|| Node::open(config, environment, shown));
             let node = opened.await.unwrap().unwrap();
-            node.take_disks_for_test();
+            node.confirm_disks_for_test();
             transport.insert(node.id(), Arc::clone(&node) as _);
             nodes.push(node);
         }

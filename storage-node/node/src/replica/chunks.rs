@@ -22,7 +22,10 @@ impl DiskReplica {
         data: Payload,
         caching: CachePolicy,
     ) -> Result<StoreChunkReply, NodeError> {
-        self.inner.members.settled(request.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(request.partition)
+            .await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(StoreChunkReply::Refused(refusal));
@@ -118,7 +121,10 @@ impl DiskReplica {
         request: &FetchChunkRequest,
         read: impl FnOnce(Range<u32>) -> F,
     ) -> Result<(FetchChunkReply, Option<T>), NodeError> {
-        self.inner.members.settled(request.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(request.partition)
+            .await?;
         if request.to.joined != ringfort_ring::restore::ANY_EPOCH {
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {

@@ -21,7 +21,7 @@ impl DiskReplica {
     /// Returns a counter for each stripe (group of partitions). It grows whenever a digest in that stripe may have changed, so
     /// a peer can skip the other stripes.
     pub(crate) fn change_counts(&self) -> ChangeCountsReply {
-        if !self.is_taken() {
+        if !self.is_confirmed() {
             return ChangeCountsReply::default();
         }
         // A new layout, or a change in the stored state of partitions, can end this disk's vote anywhere. So both count as a

@@ -2,7 +2,7 @@
 //! shards that differ.
 
 use super::DiskReplica;
-use super::list::{BYTES_MAX, ENTRIES_MAX, ListingItem, Walk, sources, walking};
+use super::list::{BYTES_MAX, ENTRIES_MAX, ListingItem, PageLimits, Walk, sources, walking};
 use ringfort_engine::EngineError;
 use ringfort_ring::id::Shard;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -65,7 +65,10 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let mut held = vec![Shown::default(); usize::from(request.list.shard_count.max(1))];
     let mut all: Vec<(Shard, WalkedItem)> = Vec::with_capacity(USUAL_ROWS);
     // Only the rows that differ have to fit in the reply, so the walk may collect more than one reply's worth.
-    let limits = (usize::MAX, 2 * ENTRIES_MAX);
+    let limits = PageLimits {
+        live_max: usize::MAX,
+        entries_max: 2 * ENTRIES_MAX,
+    };
     let stopped_at = walk.run(&request.list, limits, |seen| {
         let key = &seen.row.key;
         let accepted = seen.row.accepted;

@@ -39,8 +39,11 @@ impl LogChanges {
     fn since(&self, seen: Option<u64>) -> (u64, Option<Vec<BucketId>>) {
         let (count, logs) = &*self.0.lock();
         let changed = seen.map(|seen| {
-            let logs = logs.iter().take_while(|_| seen < *count);
-            logs.filter(|(_, at)| **at > seen)
+            if seen >= *count {
+                return Vec::new();
+            }
+            logs.iter()
+                .filter(|(_, at)| **at > seen)
                 .map(|(log, _)| *log)
                 .collect()
         });

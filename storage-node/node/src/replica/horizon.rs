@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 /// How often a disk raises its recorded horizon while it accepts writes, even if no promise requires that. An old copy of the
 /// disk is then recognisable by its lower horizon.
-const SHOWN_EVERY: Duration = Duration::from_secs(1);
+const RAISE_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct HorizonKeeper {
     shared: Arc<Shared>,
@@ -38,9 +38,9 @@ impl Shared {
         Ok(())
     }
 
-    fn shows_life(&self) -> bool {
+    fn was_raised_recently(&self) -> bool {
         let raised_at = *self.raised_at.lock();
-        raised_at.is_some_and(|at| at.elapsed() < SHOWN_EVERY)
+        raised_at.is_some_and(|at| at.elapsed() < RAISE_EVERY)
     }
 }
 
@@ -122,10 +122,10 @@ impl HorizonKeeper {
         self.shared.record(state.next(wanted)).await
     }
 
-    /// Whether the horizon reaches `wanted` and was raised recently, so that [`HorizonKeeper::show_life`] has nothing to do.
-    pub(super) fn has_shown_life(&self, wanted: Timestamp) -> bool {
+    /// Whether the horizon reaches `wanted` and was raised recently, so that [`HorizonKeeper::raise_after_accept`] has nothing to do.
+    pub(super) fn is_up_to_date(&self, wanted: Timestamp) -> bool {
         let is_covered = self.shared.state.lock().covers(wanted);
-        is_covered && self.shared.shows_life()
+        is_covered && self.shared.was_raised_recently()
     }
 
     /// Raises the horizon to cover `wanted`, or by one tick if it has not risen for a second. Call this after accepting a
@@ -133,13 +133,13 @@ impl HorizonKeeper {
     ///
     /// An old copy of a disk is recognised by its lower horizon. Some writes, such as repairs, come without a promise and would
     /// otherwise leave the horizon unchanged.
-    pub(super) async fn show_life(&self, wanted: Timestamp) -> Result<(), EngineError> {
+    pub(super) async fn raise_after_accept(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
-        if self.shared.shows_life() {
+        if self.shared.was_raised_recently() {
             return Ok(());
         }
         let _recording = self.shared.recording.lock().await;
-        if self.shared.shows_life() {
+        if self.shared.was_raised_recently() {
             return Ok(());
         }
         let next = self.granted_up_to().next();

@@ -76,7 +76,10 @@ pub(super) async fn sources(
         disk.adopt_generation(request.bucket, request.generation)
             .await?;
         for claim in &claims {
-            disk.inner.members.settled(claim.partition).await?;
+            disk.inner
+                .members
+                .wait_while_closed(claim.partition)
+                .await?;
             if let Err(refusal) = disk.admit_shard(request.bucket, request.generation, claim)? {
                 return Ok(Err((claim.shard, refusal)));
             }
@@ -158,7 +161,10 @@ impl DiskReplica {
     ) -> Result<Option<Refusal>, NodeError> {
         self.adopt_generation(request.bucket, request.generation)
             .await?;
-        self.inner.members.settled(claim.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(claim.partition)
+            .await?;
         let admitted = self.admit_shard(request.bucket, request.generation, claim)?;
         Ok(admitted.err())
     }
@@ -251,6 +257,15 @@ pub(super) struct ListingItem {
     state: Option<Box<KeyState>>,
 }
 
+/// The numbers of entries at which a page is full.
+#[derive(Clone, Copy)]
+pub(super) struct PageLimits {
+    /// The limit for entries that a client would see.
+    pub(super) live_max: usize,
+    /// The limit for all entries, including those of deleted keys.
+    pub(super) entries_max: usize,
+}
+
 impl Walk {
     /// A walk over the keys before `up_to`.
     pub(super) fn new(sources: Vec<Source>, request: &ListRequest, up_to: Option<Vec<u8>>) -> Self {
@@ -315,7 +330,7 @@ impl Walk {
     pub(super) fn run(
         mut self,
         request: &ListRequest,
-        (live_max, entries_max): (usize, usize),
+        limits: PageLimits,
         mut see: impl FnMut(ListingItem) -> Result<usize, EngineError>,
     ) -> Result<Option<After>, EngineError> {
         let examine_limit = (request.examine_limit & !SPARSE_LISTING).clamp(1, EXAMINE_MAX);
@@ -325,7 +340,8 @@ impl Walk {
         let mut position = request.after.clone();
         loop {
             // Rows of deleted keys are sent too, so they count towards the size limits.
-            let is_page_full = live >= live_max || entries >= entries_max || bytes >= BYTES_MAX;
+            let is_page_full =
+                live >= limits.live_max || entries >= limits.entries_max || bytes >= BYTES_MAX;
             let is_late = self.examined > 0 && self.cursors.iter().any(Cursor::is_out_of_time);
             if is_page_full || is_late || self.examined >= examine_limit {
                 return Ok(Some(position));
@@ -400,7 +416,11 @@ fn show(walk: Walk, request: &ListRequest) -> Result<ListReply, EngineError> {
         .unwrap_or(ENTRIES_MAX)
         .min(ENTRIES_MAX);
     let mut entries: Vec<ListEntry> = Vec::with_capacity(limit);
-    let examined_to = walk.run(request, (limit, ENTRIES_MAX), |seen| {
+    let limits = PageLimits {
+        live_max: limit,
+        entries_max: ENTRIES_MAX,
+    };
+    let examined_to = walk.run(request, limits, |seen| {
         let entry = seen.into_entry(request.what)?;
         let bytes = entry.bytes_at_most();
         entries.push(entry);

@@ -142,10 +142,10 @@ impl Members {
         // Update the placement first, because the partitions of a new storage class need it as soon as they serve requests.
         *self.chunk_placement.write() = Some(layout.chunk_placement());
 
-        for commit in records(engine, layout, &rising, &next) {
+        for commit in submit_epochs_and_joins(engine, layout, &rising, &next) {
             commit.await?;
         }
-        for commit in end(engine, &ended) {
+        for commit in submit_endings(engine, &ended) {
             match commit.await {
                 // A disk that accepts no writes cannot record the end of its memberships. That is safe, because neither this
                 // layout nor a later one lets it vote there.
@@ -231,7 +231,7 @@ impl Members {
     ///
     /// # Errors
     /// `Unavailable` if its epoch does not become durable in time.
-    pub(super) async fn settled(&self, partition: PartitionId) -> Result<(), NodeError> {
+    pub(super) async fn wait_while_closed(&self, partition: PartitionId) -> Result<(), NodeError> {
         if !self.is_closed(partition) {
             return Ok(());
         }
@@ -493,7 +493,7 @@ fn given_up(layout: &Layout, disk: DiskId) -> Epoch {
 
 /// Submits the records that end these memberships. The disk was given up, so it must not vote again even where the layout still
 /// lists it.
-fn end(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
+fn submit_endings(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
     let lost = ended.iter().map(|(partition, joined)| {
         engine.submit(Mutation::Lost {
             partition: *partition,
@@ -505,7 +505,7 @@ fn end(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
 
 /// Submits the records that a layout requires: each epoch in `rising`, and a join for each new partition of which this disk is
 /// a founding member.
-fn records(
+fn submit_epochs_and_joins(
     engine: &Engine,
     layout: &Layout,
     rising: &[(PartitionId, Epoch)],

@@ -58,7 +58,7 @@ impl DiskReplica {
 
     /// Reads a large object's chunk list, and queues the chunks that this disk lacks. The list is itself stored as chunks,
     /// which may be on other disks.
-    async fn expand(&self, transport: &dyn Transport, layout: &Layout, list: WantedList) {
+    async fn read_chunk_list(&self, transport: &dyn Transport, layout: &Layout, list: WantedList) {
         let mut encoded = Vec::new();
         for chunk in &list.chunks {
             let here = self.inner.engine.chunk(chunk.id, 0..chunk.len).await;
@@ -125,7 +125,7 @@ impl DiskReplica {
         let lists = self.inner.missing.take_lists();
         let count = lists.len();
         for list in lists {
-            self.expand(transport, layout, list).await;
+            self.read_chunk_list(transport, layout, list).await;
         }
         count
     }
@@ -174,7 +174,7 @@ impl DiskReplica {
         let list = self.inner.missing.take_due_list();
         let was_any = !due.is_empty() || list.is_some();
         if let Some(list) = list {
-            self.expand(transport, layout, list).await;
+            self.read_chunk_list(transport, layout, list).await;
         }
         was_any
     }

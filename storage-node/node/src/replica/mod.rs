@@ -161,7 +161,7 @@ impl DiskReplica {
     /// Does nothing until the cluster has confirmed this start. If the layout shows that another copy of the disk has started
     /// since, this copy stops answering.
     pub(crate) async fn adopt_layout(&self, layout: &Layout) -> Result<(), EngineError> {
-        if !self.is_taken() {
+        if !self.is_confirmed() {
             return Ok(());
         }
         let named = layout.disk(self.id()).and_then(|(_, entry)| entry.boot);
@@ -184,12 +184,12 @@ impl DiskReplica {
 
     /// Whether the nodes that decide the layout have confirmed that this is the newest copy of the disk. Until then it may be
     /// an old copy, such as a rolled-back snapshot, so its data must not be trusted.
-    pub(crate) fn is_taken(&self) -> bool {
-        self.inner.start.standing() == StartStanding::Taken
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.inner.start.standing() == StartStanding::Confirmed
     }
 
     /// Returns why this disk is out of service, or `None` if it is serving or only waiting to begin.
-    pub(crate) fn is_over(&self) -> Option<String> {
+    pub(crate) fn why_out_of_service(&self) -> Option<String> {
         let (fault, why) = self.fault()?;
         use DiskFault::{Merging, Restored, Unconfirmed};
         (![Unconfirmed, Restored, Merging].contains(&fault)).then_some(why)
@@ -217,12 +217,12 @@ impl DiskReplica {
             }
             _ if !self.unmerged().is_empty() => Some((DiskFault::Merging, MERGING.into())),
             (StartStanding::Asking, ..) => Some((DiskFault::Unconfirmed, ASKING.to_owned())),
-            (StartStanding::Taken, ..) => None,
+            (StartStanding::Confirmed, ..) => None,
         }
     }
 
     /// Whether the disk must not return with the same identity, because acknowledged data may be lost. Anything else that
-    /// [`DiskReplica::is_over`] reports may be fixed by a restart or by other disks.
+    /// [`DiskReplica::why_out_of_service`] reports may be fixed by a restart or by other disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }

@@ -17,7 +17,10 @@ impl DiskReplica {
     ) -> Result<ReadPartsReply, NodeError> {
         let bucket = request.after.bucket;
         self.adopt_generation(bucket, request.generation).await?;
-        self.inner.members.settled(request.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(request.partition)
+            .await?;
         let guard = self.guard(request.to, request.partition, bucket)?;
         if let Err(refusal) =
             acceptor::admit(&Slot::default(), &guard, request.epoch, request.generation)

@@ -26,7 +26,10 @@ impl DiskReplica {
             return Ok(FindPiecesReply::Ended);
         }
 
-        self.inner.members.settled(request.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(request.partition)
+            .await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(FindPiecesReply::Refused(refusal));

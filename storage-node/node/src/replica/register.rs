@@ -32,7 +32,10 @@ impl DiskReplica {
         let mut may_hold = true;
         let mut place = None;
         loop {
-            self.inner.members.settled(request.partition).await?;
+            self.inner
+                .members
+                .wait_while_closed(request.partition)
+                .await?;
             let found = self.find_row(key).await?;
             // A disk that is closed for writes must not promise. A write whose fsync failed may reappear after a restart, and
             // this promise would have reported the key's value without it.
@@ -136,7 +139,7 @@ impl DiskReplica {
 
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
-            self.inner.members.settled(*partition).await?;
+            self.inner.members.wait_while_closed(*partition).await?;
             let found = self.find_row(key).await?;
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 AdmissionOutcome::Answered(reply) => return Ok(reply),
@@ -241,7 +244,7 @@ impl DiskReplica {
         if done.is_ok() && key.bucket.is_feed_log() {
             self.inner.log_changes.note(key.bucket);
         }
-        if !self.inner.horizon.has_shown_life(ballot.time) {
+        if !self.inner.horizon.is_up_to_date(ballot.time) {
             tokio::spawn(self.cover_accepted(ballot));
         }
         done
@@ -251,7 +254,7 @@ impl DiskReplica {
     /// A promise would raise it too, but some Accepts, such as repairs, come without one. Runs in the background; one write per
     /// second covers all Accepts.
     async fn cover_accepted(self, ballot: Ballot) {
-        if let Err(error) = self.inner.horizon.show_life(ballot.time).await {
+        if let Err(error) = self.inner.horizon.raise_after_accept(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
         }
     }
@@ -265,7 +268,10 @@ impl DiskReplica {
         self.adopt_generation(key.bucket, request.generation)
             .await?;
         // The loop below retries if compaction moves the body between the lookup and the read.
-        self.inner.members.settled(request.partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(request.partition)
+            .await?;
 
         for _ in 0..3 {
             let guard = self.guard(request.to, request.partition, key.bucket)?;

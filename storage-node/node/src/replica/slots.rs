@@ -121,7 +121,7 @@ impl Shard {
 
     pub(super) fn promise(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         self.raise(key, ballot, now_ms);
-        self.forget();
+        self.evict_old_promises();
     }
 
     /// Records that no Accept will come for `ballot` or a lower one, and wakes the competing writers.
@@ -141,7 +141,7 @@ impl Shard {
         });
         entry.tell_changed();
         // Evict only after setting `pending`, which protects the entry. Otherwise the next Prepare could miss this Accept.
-        self.forget();
+        self.evict_old_promises();
     }
 
     fn raise(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) -> &mut Entry {
@@ -177,7 +177,7 @@ impl Shard {
         }
     }
 
-    fn forget(&mut self) {
+    fn evict_old_promises(&mut self) {
         if self.entries.len() <= ENTRIES_MAX {
             return;
         }

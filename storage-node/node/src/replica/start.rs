@@ -33,7 +33,7 @@ pub(crate) struct Start {
     standing: Mutex<StartStanding>,
     /// The era and version of the layout that confirmed this start. Older layouts still name an earlier start, which is no
     /// conflict.
-    taken_at: Mutex<(Era, u64)>,
+    confirmed_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
     was_live_copy: bool,
     pub(crate) mark: Mutex<RestoreMark>,
@@ -47,7 +47,7 @@ pub(crate) enum StartStanding {
     /// The control set has not yet confirmed that this is the disk's newest copy.
     Asking,
     /// The start is confirmed, so the disk may vote.
-    Taken,
+    Confirmed,
     /// The disk may not vote. The text tells an operator why.
     Refused(DiskFault, String),
 }
@@ -95,14 +95,14 @@ impl Start {
             own,
             known,
             standing: Mutex::new(StartStanding::Asking),
-            taken_at: Mutex::default(),
+            confirmed_at: Mutex::default(),
             was_old_copy: AtomicBool::new(false),
         })
     }
 
     /// A confirmed start, for a disk without a folder.
     #[cfg(test)]
-    pub(crate) fn taken_for_test() -> Self {
+    pub(crate) fn confirmed_for_test() -> Self {
         Self {
             path: PathBuf::new(),
             mark: Mutex::default(),
@@ -110,8 +110,8 @@ impl Start {
             was_live_copy: false,
             own: BootId::default(),
             known: Vec::new(),
-            standing: Mutex::new(StartStanding::Taken),
-            taken_at: Mutex::default(),
+            standing: Mutex::new(StartStanding::Confirmed),
+            confirmed_at: Mutex::default(),
             was_old_copy: AtomicBool::new(false),
         }
     }
@@ -133,7 +133,7 @@ impl Start {
     /// Whether a layout is consistent with this start. `place` is the layout's era and version, and `named` is the start that
     /// it records for this disk. A mismatch means that another copy of the disk has started since.
     pub(crate) fn agrees_with(&self, place: (Era, u64), named: Option<BootId>) -> bool {
-        place < *self.taken_at.lock() || named.is_none_or(|named| named == self.own)
+        place < *self.confirmed_at.lock() || named.is_none_or(|named| named == self.own)
     }
 
     /// Records that the control set confirmed this start in the layout at `place`. Blocks; the disk may vote once it returns.
@@ -141,14 +141,14 @@ impl Start {
     /// # Errors
     /// If the file cannot be written; the disk may not vote then.
     pub(crate) fn finish(&self, place: (Era, u64)) -> Result<(), FileError> {
-        *self.taken_at.lock() = place;
+        *self.confirmed_at.lock() = place;
         let noted = BootRecord {
             taken: Some(self.own),
             unfinished: Vec::new(),
         };
         write(&self.path, &noted)?;
         self.note_running(true);
-        *self.standing.lock() = StartStanding::Taken;
+        *self.standing.lock() = StartStanding::Confirmed;
         Ok(())
     }
 
@@ -232,7 +232,7 @@ mod tests {
         assert_eq!(third.known(), [boot(2), boot(1)]);
         assert_eq!(third.standing(), StartStanding::Asking);
         third.finish((Era(0), 1)).unwrap();
-        assert_eq!(third.standing(), StartStanding::Taken);
+        assert_eq!(third.standing(), StartStanding::Confirmed);
         assert_eq!(
             Start::note(folder.path(), boot(4)).unwrap().known(),
             [boot(3)]

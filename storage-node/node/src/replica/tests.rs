@@ -114,7 +114,7 @@ impl Rig {
         is_driven: bool,
     ) -> DiskReplica {
         let environment = Environment::new(clock.clone(), Arc::new(OsEntropy));
-        let start = Start::taken_for_test();
+        let start = Start::confirmed_for_test();
         let replica = DiskReplica::new(engine, report, environment, 500, start).unwrap();
         let engine = replica.engine().clone();
         let driven = async {

@@ -10,7 +10,7 @@ pub(super) async fn survey(node: &Node, request: &SurveyFeedsRequest) -> SurveyF
         .as_deref()
         .filter(|it| it.version == request.layout_version);
     // Skip unconfirmed disks, which may be old copies with outdated data.
-    let disks = node.disks_open().into_iter().filter(|it| it.is_taken());
+    let disks = node.disks_open().into_iter().filter(|it| it.is_confirmed());
     let surveys = disks.map(|disk| {
         let seen = request.marks.iter().find(|(of, _)| *of == disk.id());
         disk.survey_feeds(layout, seen.map(|(_, mark)| *mark))

@@ -1,11 +1,13 @@
 //! Dispatches each request to the disk that handles it, in one exhaustive match.
 
 mod backup_pin;
+mod chunks;
 mod downloads;
 mod feeds;
 mod forms;
 mod health;
 mod jobs;
+mod repairs;
 mod sizes;
 mod usage;
 
@@ -14,22 +16,25 @@ pub(crate) use jobs::GatewayReports;
 use crate::budget::{percent_of, share_of};
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
+use chunks::{
+    delete_chunks, fetch_chunk, fetch_sealed_chunk, link_chunk, store_chunk, verify_chunk,
+};
 use futures_util::FutureExt as _;
+use repairs::{
+    digests, fetch_rows, note_chunks, prepare_bound, raise_floor, scan_chunks, scan_rows,
+    survey_copy, sync_facts,
+};
 use ringfort_coordinator::CallTimer;
-use ringfort_engine::CachePolicy;
 use ringfort_engine::budget::{Account, next_turn};
 use ringfort_ring::id::DiskId;
-use ringfort_ring::piece::{Piece, PieceId};
-use ringfort_ring::placement::read_rank;
+use ringfort_ring::quorum::Replica;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
-    GetLayoutReply, LeafSet, LinkChunkReply, LinkChunkRequest, LinkObstacle, NodeStatusReply,
-    NoteChunksReply, PingReply, PrepareRequest, RaiseReply, RaiseRequest, ReadRequest,
-    ReportTrafficReply, Request, Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest,
-    StoreSealedChunkRequest, SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply, WithdrawReply,
-    WithdrawRequest,
+    AcceptRequest, CompareListReply, CompareListRequest, GarbageStatusReply, GetLayoutReply,
+    NodeStatusReply, PingReply, PrepareRequest, RaiseReply, RaiseRequest, ReadRequest,
+    ReportTrafficReply, ReportTrafficRequest, Request, Response, ScrubStatusReply,
+    SurveyRecoveryReply, SyncStatusReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -108,183 +113,88 @@ async fn read(node: Node, request: ReadRequest) -> Answer {
     Ok((Response::Read(reply), body))
 }
 
-async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) -> Answer {
-    let plain = |response| Ok((response, Payload::new()));
-    match request {
+/// Passes a request to its handler. The handlers whose reply has a payload build the whole answer themselves.
+async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> Answer {
+    let disk = |to: Replica| node.disk(to.disk);
+    let response = match request {
         Request::Prepare(_) | Request::Accept(_) | Request::Read(_) | Request::Withdraw(_) => {
             unreachable!("`handle` answers these itself")
         }
-        Request::ReadParts(request) => {
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::ReadParts(disk.read_parts(request).await?))
+        Request::ReadParts(it) => Response::ReadParts(disk(it.to)?.read_parts(it).await?),
+        Request::List(it) => Response::List(list::list(&all_disks(node), it).await?),
+        Request::CompareList(it) => Response::CompareList(compare_listing(node, it).await?),
+        Request::Raise(it) => Response::Raise(raise(node, it).await?),
+
+        // Chunks.
+        Request::StoreChunk(it) => Response::StoreChunk(store_chunk(node, peer, it, data).await?),
+        Request::StoreSealedChunk(it) => {
+            Response::StoreSealedChunk(store_chunk(node, peer, it.0, data).await?)
         }
-        Request::List(request) => {
-            let disks: Vec<DiskReplica> = node.disks_open().into_iter().cloned().collect();
-            plain(Response::List(list::list(&disks, request).await?))
+        Request::LinkChunk(it) => Response::LinkChunk(link_chunk(node, it).await?),
+        Request::FetchChunk(it) => return fetch_chunk(node, it).await,
+        Request::FetchSealedChunk(it) => return fetch_sealed_chunk(node, it).await,
+        Request::VerifyChunk(it) => Response::VerifyChunk(verify_chunk(node, it).await?),
+        Request::FindPieces(it) => Response::FindPieces(disk(it.to)?.find_pieces(it).await?),
+        Request::DeleteChunks(it) => Response::DeleteChunks(delete_chunks(node, &it)),
+        Request::HoldBodies(it) => Response::HoldBodies(downloads::hold(node, &it)),
+        Request::HeldBodies(it) => Response::HeldBodies(downloads::held(node, it)),
+
+        // Repairs, moves and backups.
+        Request::NoteChunks(it) => Response::NoteChunks(note_chunks(node, it)),
+        Request::ChangeCounts(it) => Response::ChangeCounts(node.disk(it.disk)?.change_counts()),
+        Request::Digests(it) => Response::Digests(digests(node, &it)?),
+        Request::ScanRows(it) => Response::ScanRows(scan_rows(node, it).await?),
+        Request::ScanChunks(it) => Response::ScanChunks(scan_chunks(node, it).await?),
+        Request::SyncFacts(it) => Response::SyncFacts(sync_facts(node, &it)?),
+        Request::FetchRows(it) => return fetch_rows(node, it).await,
+        Request::Locate(it) => Response::Locate(node.disk(it.disk)?.locate(it).await?),
+        Request::StartScrub(it) => Response::StartScrub(node.start_scrub(&it)),
+        Request::StartRepair(_) => Response::StartRepair(health::start_repair(node)),
+        Request::SurveyRecovery(_) => Response::SurveyRecovery(usable_disks(node)),
+        Request::SurveyCopy(it) => Response::SurveyCopy(survey_copy(node, &it)?),
+        Request::Pin(it) => Response::Pin(backup_pin::answer(node, it).await),
+
+        // Garbage collection and change feeds.
+        Request::SurveyTombstones(it) => {
+            Response::SurveyTombstones(disk(it.to)?.survey_tombstones(it).await?)
         }
-        Request::CompareList(request) => {
-            let disks: Vec<DiskReplica> = node.disks_open().into_iter().cloned().collect();
-            let compared = compare_list::compare_list(&disks, request).await?;
-            plain(Response::CompareList(compared))
+        Request::RaiseFloor(it) => Response::RaiseFloor(raise_floor(node, it).await?),
+        Request::DropRows(it) => Response::DropRows(disk(it.to)?.drop_rows(it).await?),
+        Request::PrepareBound(it) => Response::PrepareBound(prepare_bound(node, it).await?),
+        Request::SurveyFeeds(it) => Response::SurveyFeeds(feeds::survey(node, &it).await),
+        Request::ListOutboxes(it) => {
+            Response::ListOutboxes(node.disk(it.disk)?.list_outboxes(it).await?)
         }
-        Request::Raise(request) => plain(Response::Raise(raise(node, request).await?)),
-        Request::StoreChunk(request) => {
-            let reply = store_chunk(node, peer, request, payload).await?;
-            plain(Response::StoreChunk(reply))
-        }
-        Request::StoreSealedChunk(StoreSealedChunkRequest(request)) => {
-            let reply = store_chunk(node, peer, request, payload).await?;
-            plain(Response::StoreSealedChunk(reply))
-        }
-        Request::LinkChunk(request) => plain(Response::LinkChunk(link_chunk(node, request).await?)),
-        Request::FetchSealedChunk(request) => {
-            let disk = node.disk(request.range.to.disk)?;
-            let (reply, data) = disk.fetch_sealed_chunk(request).await?;
-            Ok((Response::FetchSealedChunk(reply), data))
-        }
-        Request::VerifyChunk(request) => {
-            let is_damaged = node.disk(request.to.disk)?.verify_chunk(request.id).await?;
-            plain(Response::VerifyChunk(VerifyChunkReply { is_damaged }))
-        }
-        Request::FetchChunk(request) => {
-            let disk = node.disk(request.to.disk)?;
-            let (reply, data) = disk.fetch_chunk(request).await?;
-            Ok((Response::FetchChunk(reply), data))
-        }
-        Request::FindPieces(request) => {
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::FindPieces(disk.find_pieces(request).await?))
-        }
-        Request::DeleteChunks(request) => {
-            plain(Response::DeleteChunks(delete_chunks(node, &request)))
-        }
-        Request::HoldBodies(request) => {
-            plain(Response::HoldBodies(downloads::hold(node, &request)))
-        }
-        Request::HeldBodies(request) => plain(Response::HeldBodies(downloads::held(node, request))),
-        Request::NoteChunks(request) => {
-            let mut noted = 0;
-            for (replica, chunk, owner) in request.chunks {
-                if let Ok(disk) = node.disk(replica.disk) {
-                    noted += u32::from(disk.note_chunk(chunk, owner));
-                }
-            }
-            plain(Response::NoteChunks(NoteChunksReply { noted }))
-        }
-        Request::ChangeCounts(request) => {
-            let counts = node.disk(request.disk)?.change_counts();
-            plain(Response::ChangeCounts(counts))
-        }
-        Request::Digests(request) => {
-            let Some((first, ..)) = request.replicas.first() else {
-                return plain(Response::Digests(DigestsReply {
-                    digests: Vec::new(),
-                }));
-            };
-            plain(Response::Digests(node.disk(first.disk)?.digests(&request)?))
-        }
-        Request::ScanRows(request) => {
-            let disk = disk_of(node, &request.wanted)?;
-            plain(Response::ScanRows(disk.scan_rows(request).await?))
-        }
-        Request::ScanChunks(request) => {
-            let disk = disk_of(node, &request.wanted)?;
-            plain(Response::ScanChunks(disk.scan_chunks(request).await?))
-        }
-        Request::SyncFacts(request) => {
-            let disk = disk_named(node, request.replicas.first().map(|(to, ..)| to.disk))?;
-            plain(Response::SyncFacts(disk.sync_facts(&request)?))
-        }
-        Request::FetchRows(request) => {
-            let disk = disk_named(node, request.rows.first().map(|(to, ..)| to.disk))?;
-            let (reply, bodies) = disk.fetch_rows(request).await?;
-            Ok((Response::FetchRows(reply), bodies))
-        }
-        Request::Locate(request) => {
-            let disk = node.disk(request.disk)?;
-            plain(Response::Locate(disk.locate(request).await?))
-        }
-        Request::SyncStatus(_) => plain(Response::SyncStatus(sync_status(node))),
-        Request::StartScrub(request) => plain(Response::StartScrub(node.start_scrub(&request))),
-        Request::ScrubStatus(_) => plain(Response::ScrubStatus(ScrubStatusReply {
-            disks: node.scrub_status(),
-        })),
-        Request::SurveyTombstones(request) => {
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::SurveyTombstones(
-                disk.survey_tombstones(request).await?,
-            ))
-        }
-        Request::RaiseFloor(request) => {
-            let disk = node.disk(request.to.disk)?;
-            let age_ms = node.garbage_pace().tombstone_age_ms();
-            plain(Response::RaiseFloor(
-                disk.raise_floor(request, age_ms).await?,
-            ))
-        }
-        Request::DropRows(request) => {
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::DropRows(disk.drop_rows(request).await?))
-        }
-        Request::PrepareBound(request) => {
-            let disk = node.disk(request.prepare.to.disk)?;
-            let age_ms = node.garbage_pace().orphan_age_ms();
-            plain(Response::PrepareBound(
-                disk.prepare_bound(request, age_ms).await?,
-            ))
-        }
-        Request::GarbageStatus(_) => plain(Response::GarbageStatus(garbage_status(node))),
-        Request::ListJobs(_) => plain(Response::ListJobs(jobs::list(node))),
-        Request::ReportJobs(report) => plain(Response::ReportJobs(jobs::record(
-            node, peer, report, None,
-        )?)),
-        Request::ListProcesses(_) => plain(Response::ListProcesses(jobs::list_processes(node))),
+
+        // Reports and status.
+        Request::ReportJobs(it) => Response::ReportJobs(jobs::record(node, peer, it, None)?),
         Request::ReportProcess(it) => {
-            let reply = jobs::record(node, peer, it.jobs, Some(it.report))?;
-            plain(Response::ReportProcess(reply))
+            Response::ReportProcess(jobs::record(node, peer, it.jobs, Some(it.report))?)
         }
-        Request::NodeHealth(_) => plain(Response::NodeHealth(health::node_health(node))),
-        Request::ClusterHealth(_) => plain(Response::ClusterHealth(health::cluster_health(node))),
-        Request::ReportTraffic(report) => {
-            node.note_traffic(&report);
-            plain(Response::ReportTraffic(ReportTrafficReply {}))
+        Request::ReportTraffic(it) => Response::ReportTraffic(report_traffic(node, &it)),
+        Request::ReportTrace(it) => {
+            Response::ReportTrace(node.traces().lock().report(it, Instant::now()))
         }
-        Request::ReadTraffic(_) => plain(Response::ReadTraffic(node.traffic().lock().clone())),
-        Request::ReportTrace(report) => plain(Response::ReportTrace(
-            node.traces().lock().report(report, Instant::now()),
-        )),
-        Request::ReadTrace(query) => plain(Response::ReadTrace(
-            node.traces().lock().read(&query, Instant::now()),
-        )),
-        Request::SurveyFeeds(request) => {
-            plain(Response::SurveyFeeds(feeds::survey(node, &request).await))
+        Request::ListJobs(_) => Response::ListJobs(jobs::list(node)),
+        Request::ListProcesses(_) => Response::ListProcesses(jobs::list_processes(node)),
+        Request::ReadTraffic(_) => Response::ReadTraffic(node.traffic().lock().clone()),
+        Request::ReadTrace(it) => {
+            Response::ReadTrace(node.traces().lock().read(&it, Instant::now()))
         }
-        Request::ListOutboxes(request) => {
-            let disk = node.disk(request.disk)?;
-            plain(Response::ListOutboxes(disk.list_outboxes(request).await?))
-        }
-        Request::StartRepair(_) => plain(Response::StartRepair(health::start_repair(node))),
-        Request::RepairStatus(_) => plain(Response::RepairStatus(health::repair_status(node))),
-        Request::Usage(request) => plain(Response::Usage(usage::usage(node, &request)?)),
-        Request::PartitionSizes(_) => plain(Response::PartitionSizes(sizes::partition_sizes(node))),
-        Request::Pin(request) => plain(Response::Pin(backup_pin::answer(node, request).await)),
-        Request::Backlog(_) => plain(Response::Backlog(node.backlog())),
-        Request::Ping(_) => plain(Response::Ping(ping(node))),
-        Request::GetLayout(request) => plain(Response::GetLayout(GetLayoutReply {
-            layout: node
-                .layout()
-                .filter(|layout| layout.version > request.have_version)
-                .map(|layout| (*layout).clone()),
-        })),
-        Request::NodeStatus(_) => plain(Response::NodeStatus(status(node))),
-        Request::SurveyRecovery(_) => plain(Response::SurveyRecovery(usable_disks(node))),
-        Request::SurveyCopy(it) => plain(Response::SurveyCopy(
-            node.disk(it.disk)?.survey_copy(&it.partitions),
-        )),
-        Request::Join(_) => Err(NodeError::new(
-            NodeErrorCode::Unauthorised,
-            "this node does not admit members",
-        )),
+        Request::SyncStatus(_) => Response::SyncStatus(sync_status(node)),
+        Request::ScrubStatus(_) => Response::ScrubStatus(scrub_status(node)),
+        Request::RepairStatus(_) => Response::RepairStatus(health::repair_status(node)),
+        Request::GarbageStatus(_) => Response::GarbageStatus(garbage_status(node)),
+        Request::NodeStatus(_) => Response::NodeStatus(status(node)),
+        Request::NodeHealth(_) => Response::NodeHealth(health::node_health(node)),
+        Request::ClusterHealth(_) => Response::ClusterHealth(health::cluster_health(node)),
+        Request::Usage(it) => Response::Usage(usage::usage(node, &it)?),
+        Request::PartitionSizes(_) => Response::PartitionSizes(sizes::partition_sizes(node)),
+        Request::Backlog(_) => Response::Backlog(node.backlog()),
+        Request::Ping(_) => Response::Ping(ping(node)),
+        Request::GetLayout(it) => Response::GetLayout(newer_layout(node, it.have_version)),
+
+        Request::Join(_) => return Err(admits_no_members()),
         Request::ControlPrepare(_)
         | Request::ControlAccept(_)
         | Request::OfferLayout(_)
@@ -297,72 +207,52 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         | Request::FetchAuthority(_)
         | Request::FetchKeys(_)
         | Request::StoreKeys(_)
-        | Request::Releases(_) => Err(NodeError::new(
-            NodeErrorCode::Unavailable,
-            "this request is for the control service, not the storage node",
-        )),
-    }
-}
-
-async fn store_chunk(
-    node: &Node,
-    writer: &Peer,
-    request: StoreChunkRequest,
-    data: Payload,
-) -> Result<StoreChunkReply, NodeError> {
-    let disk = node.disk(request.to.disk)?;
-    let caching = if is_read_here(node, writer, &request) {
-        CachePolicy::Keep
-    } else {
-        CachePolicy::Bypass
+        | Request::Releases(_) => return Err(needs_control_service()),
     };
-    disk.store_chunk(request, data, caching).await
+    Ok((response, Payload::new()))
 }
 
-async fn link_chunk(node: &Node, request: LinkChunkRequest) -> Result<LinkChunkReply, NodeError> {
-    if !forms::admits_links(node.layout().as_deref()) {
-        return Ok(LinkChunkReply::Declined(LinkObstacle::Level));
+fn admits_no_members() -> NodeError {
+    NodeError::new(
+        NodeErrorCode::Unauthorised,
+        "this node does not admit members",
+    )
+}
+
+fn needs_control_service() -> NodeError {
+    NodeError::new(
+        NodeErrorCode::Unavailable,
+        "this request is for the control service, not the storage node",
+    )
+}
+
+fn all_disks(node: &Node) -> Vec<DiskReplica> {
+    node.disks_open().into_iter().cloned().collect()
+}
+
+async fn compare_listing(
+    node: &Node,
+    request: CompareListRequest,
+) -> Result<CompareListReply, NodeError> {
+    compare_list::compare_list(&all_disks(node), request).await
+}
+
+fn report_traffic(node: &Node, report: &ReportTrafficRequest) -> ReportTrafficReply {
+    node.note_traffic(report);
+    ReportTrafficReply {}
+}
+
+fn scrub_status(node: &Node) -> ScrubStatusReply {
+    ScrubStatusReply {
+        disks: node.scrub_status(),
     }
-    node.disk(request.to.disk)?.link_chunk(request).await
 }
 
-/// Whether the gateway that writes this chunk would also read it from this replica, so that caching it here is useful. A
-/// gateway in this process prefers this node's disks.
-fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
-    if let Some(id) = PieceId::parse(request.chunk.id.0)
-        && let Piece::Fragment(index) = id.piece()
-    {
-        let code = node
-            .layout()
-            .and_then(|layout| layout.code_of(request.partition));
-        return code.is_some_and(|code| usize::from(index) < code.k());
+fn newer_layout(node: &Node, have_version: u64) -> GetLayoutReply {
+    let newer = node.layout().filter(|layout| layout.version > have_version);
+    GetLayoutReply {
+        layout: newer.map(|layout| (*layout).clone()),
     }
-    let is_in_process = *writer == Peer::Node(node.id());
-    let rule = node
-        .layout()
-        .and_then(|layout| layout.rule(request.partition));
-    let members = rule.into_iter().flat_map(|rule| rule.members());
-    let nearest = members.filter(|member| !is_in_process || node.disk(member.disk).is_ok());
-    nearest.min_by_key(|member| read_rank(request.chunk.id.0, member.disk)) == Some(request.to)
-}
-
-fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeError> {
-    let disk =
-        disk.ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "the request is empty"))?;
-    node.disk(disk)
-}
-
-/// Returns the disk that a scan addresses. Fails unless all entries of `wanted` name the same disk.
-fn disk_of<'a>(node: &'a Node, wanted: &[LeafSet]) -> Result<&'a DiskReplica, NodeError> {
-    let disk = wanted.first().map(|set| set.to.disk);
-    disk.filter(|disk| wanted.iter().all(|set| set.to.disk == *disk))
-        .ok_or_else(|| {
-            NodeError::new(
-                NodeErrorCode::Malformed,
-                "a scan must name replicas of exactly one disk",
-            )
-        })
-        .and_then(|disk| node.disk(disk))
 }
 
 async fn raise(node: &Node, request: RaiseRequest) -> Result<RaiseReply, NodeError> {
@@ -372,18 +262,6 @@ async fn raise(node: &Node, request: RaiseRequest) -> Result<RaiseReply, NodeErr
         refusals.push(disk.raise(&request, claim).await?);
     }
     Ok(RaiseReply { refusals })
-}
-
-fn delete_chunks(node: &Node, request: &DeleteChunksRequest) -> DeleteChunksReply {
-    let grace = Duration::from_millis(u64::from(request.grace_ms));
-    let mut accepted = 0;
-    for (replica, _, chunk) in &request.chunks {
-        if let Ok(disk) = node.disk(replica.disk) {
-            disk.deletions().add(*chunk, grace);
-            accepted += 1;
-        }
-    }
-    DeleteChunksReply { accepted }
 }
 
 fn ping(node: &Node) -> PingReply {
@@ -421,7 +299,7 @@ fn sync_status(node: &Node) -> SyncStatusReply {
     if let Some(layout) = node.layout() {
         reply.layout_version = layout.version;
         for disk in node.disks_open() {
-            let why = disk.is_over();
+            let why = disk.why_out_of_service();
             let is_closed = why.is_some();
             // The cluster permanently removes a disk that is reported as closed. So omit a disk that may still recover, after a
             // restart or with the help of other disks.
@@ -432,7 +310,7 @@ fn sync_status(node: &Node) -> SyncStatusReply {
             }
 
             // An unconfirmed disk may be an old copy, so its progress and horizon cannot be trusted.
-            if disk.is_taken() {
+            if disk.is_confirmed() {
                 disk.sync_status(&layout, &mut reply);
                 if is_closed {
                     // A move must not complete on the strength of data that was copied to a failed disk.
@@ -463,7 +341,9 @@ fn status(node: &Node) -> NodeStatusReply {
 /// waiting for the cluster to confirm their start.
 fn usable_disks(node: &Node) -> SurveyRecoveryReply {
     let disks = node.disks_open();
-    let usable = disks.iter().filter(|disk| disk.is_over().is_none());
+    let usable = disks
+        .iter()
+        .filter(|disk| disk.why_out_of_service().is_none());
     SurveyRecoveryReply {
         node: node.id(),
         layout: None,

@@ -5,7 +5,7 @@ use ringfort_wire::message::PartitionSizesReply;
 
 pub(super) fn partition_sizes(node: &Node) -> PartitionSizesReply {
     // Skip unconfirmed disks, which may be old copies with outdated data.
-    let disks = node.disks_open().into_iter().filter(|it| it.is_taken());
+    let disks = node.disks_open().into_iter().filter(|it| it.is_confirmed());
     let disks = disks.filter(|disk| disk.engine().unavailable().is_none());
     let counted = disks.filter_map(|disk| Some((disk.id(), disk.engine().partition_sizes()?)));
     PartitionSizesReply {

@@ -14,7 +14,7 @@ pub(super) fn usage(node: &Node, request: &UsageRequest) -> Result<UsageReply, N
 
     let mut disks = Vec::new();
     // Skip unconfirmed disks, which may be old copies with outdated data.
-    for disk in node.disks_open().into_iter().filter(|it| it.is_taken()) {
+    for disk in node.disks_open().into_iter().filter(|it| it.is_confirmed()) {
         let engine = disk.engine();
         if engine.unavailable().is_some() {
             continue;

@@ -129,7 +129,7 @@ impl Run {
         let (rig, runtime) = (Rig::new(), builder.enable_all().build().unwrap());
         let node = runtime.block_on(async {
             let node = rig.open().await;
-            node.take_disks_for_test();
+            node.confirm_disks_for_test();
             rig.publish(&node.disks(), 1);
             for (partition, disk) in (0..).zip(node.disks_open()) {
                 disk.adopt_layout(&node.layout().unwrap()).await.unwrap();

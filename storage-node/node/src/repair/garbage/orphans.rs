@@ -49,7 +49,7 @@ enum OwnerVerdict {
 
 impl OwnerVerdict {
     /// Whether to delete a chunk, if that is known.
-    fn of(&self, chunk: ChunkId) -> Option<bool> {
+    fn should_delete(&self, chunk: ChunkId) -> Option<bool> {
         match self {
             Self::Living(owned) if is_spared(owned, chunk) => Some(false),
             Self::Living(_) => None,
@@ -89,7 +89,7 @@ impl Pass<'_> {
                 .judged
                 .fates
                 .get(&owner)
-                .and_then(|fate| fate.of(chunk.id))
+                .and_then(|fate| fate.should_delete(chunk.id))
             {
                 Some(true) => dead.push(chunk),
                 Some(false) => {}

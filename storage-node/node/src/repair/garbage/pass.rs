@@ -251,7 +251,7 @@ impl Pass<'_> {
             self.look_at(row).await;
         }
         if let Some(bucket) = reached.filter(|_| walked.examined.is_some()) {
-            self.skip_rest_if_there(bucket).await;
+            self.skip_rest_if_bucket_exists(bucket).await;
         }
         self.stage = match walked.examined {
             Some(examined) if self.gathered < gathered_max => Stage::Rows(Some(examined)),
@@ -261,7 +261,7 @@ impl Pass<'_> {
 
     /// Stops reading all rows of a bucket that looked removed, if the bucket still exists. It usually does: removal is
     /// suspected from a raised generation, and most changes of settings raise that too.
-    async fn skip_rest_if_there(&mut self, bucket: BucketId) {
+    async fn skip_rest_if_bucket_exists(&mut self, bucket: BucketId) {
         if self.suspicious.contains(&bucket) {
             self.look_for(bucket).await;
             if self.buckets.contains(&bucket) {

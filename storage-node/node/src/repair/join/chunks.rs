@@ -70,8 +70,8 @@ impl Joiner {
             let shared = &*batch;
             let is_copying = &AtomicBool::new(true);
             let copy = |holder, one| self.copy_chunk(shared, is_copying, holder, one).boxed();
-            let own = (shared.disk.id(), shared.limiter);
-            left.extend(self.transfer(own, &mut window, copy).await);
+            let own = shared.disk.id();
+            left.extend(self.transfer(own, shared.limiter, &mut window, copy).await);
         }
 
         for lacking in left {
@@ -179,7 +179,7 @@ impl Joiner {
         &self,
         batch: &Batch<'_>,
         is_copying: &AtomicBool,
-        (holder, _): Holder,
+        holder: Holder,
         mut stretch: Stretch<ChunkToCopy>,
     ) -> (Stretch<ChunkToCopy>, bool) {
         // The job that fetches missing chunks may have stored this one already.
@@ -194,7 +194,8 @@ impl Joiner {
         if waits_first {
             batch.limiter.take(one.chunk.len as usize).await;
         }
-        let fetched = self.fetch_one(batch, &batch.sources[&holder], one).await;
+        let source = &batch.sources[&holder.disk];
+        let fetched = self.fetch_one(batch, source, one).await;
         let is_copied = matches!(fetched, FetchOutcome::Copied(_));
         is_copying.store(is_copied, Ordering::Relaxed);
         one.is_damaged |= matches!(fetched, FetchOutcome::Rotten);
@@ -211,7 +212,9 @@ impl Joiner {
                 }
                 stretch.pop_front();
             }
-            FetchOutcome::Gone | FetchOutcome::Rotten => one.holders.retain(|it| *it != holder),
+            FetchOutcome::Gone | FetchOutcome::Rotten => {
+                one.holders.retain(|it| *it != holder.disk)
+            }
             FetchOutcome::Failed(why) => one.why = Some(why),
             FetchOutcome::Silent => return (stretch, true),
         }

@@ -40,10 +40,16 @@ struct Merge<'a> {
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
-    /// For each copy of a partition, the leaves in which it differs from this disk: one bit mask for rows, and one for chunks.
-    differing: BTreeMap<(PartitionId, DiskId), (u32, u32)>,
+    /// Where each copy of a partition differs from this disk.
+    differing: BTreeMap<(PartitionId, DiskId), DifferingLeaves>,
     adoptions: BTreeMap<PartitionId, Adoption>,
     generations: BTreeSet<(BucketId, Generation)>,
+}
+
+/// Bit masks of the leaves (subdivisions of a partition) in which two copies differ.
+struct DifferingLeaves {
+    rows: u32,
+    chunks: u32,
 }
 
 impl Joiner {
@@ -158,10 +164,14 @@ impl Merge<'_> {
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
                 // A row that a copy lacks may have been deleted, but only if that disk was a full member (it has a `past`). For
                 // other disks, ignore the leaves that they have empty.
-                let rows =
-                    own.rows.differing(&rows) & past.as_ref().map_or(rows.occupied(), |_| !0);
+                let relevant = match past {
+                    Some(_) => u32::MAX,
+                    None => rows.occupied(),
+                };
+                let rows = own.rows.differing(&rows) & relevant;
                 let chunks = own.chunks.differing(&chunks) & chunks.occupied();
-                survey.differing.insert((id, disk), (rows, chunks));
+                let differing = DifferingLeaves { rows, chunks };
+                survey.differing.insert((id, disk), differing);
 
                 let copy = PartitionCopy {
                     disk,
@@ -189,7 +199,7 @@ impl Merge<'_> {
             match slots.and_then(|(slot, past)| past.holders.get(usize::from(slot.index))) {
                 // That disk has the same slot as in its backup, so its pieces are already where readers look for them.
                 Some(holder) if *holder == copy.disk => 0,
-                _ => survey.differing[&(id, copy.disk)].1,
+                _ => survey.differing[&(id, copy.disk)].chunks,
             }
         });
 

@@ -203,7 +203,11 @@ impl Joiner {
         let has_scanned = self.totals.lock().steps > steps;
         let mut fruitless = self.fruitless_passes.lock();
         let passes = fruitless.entry(disk.id()).or_default();
-        *passes = u32::from(!has_copied) * (*passes + u32::from(has_scanned));
+        if has_copied {
+            *passes = 0;
+        } else if has_scanned {
+            *passes += 1;
+        }
 
         match (has_copied, has_more) {
             _ if has_yielded => BatchOutcome::More,
@@ -386,7 +390,12 @@ impl<'a> Batch<'a> {
     }
 
     fn holders(&self, disks: &[DiskId]) -> Vec<Holder> {
-        let holder = |disk: &DiskId| Some((*disk, self.sources.get(disk)?.node));
+        let holder = |disk: &DiskId| {
+            Some(Holder {
+                disk: *disk,
+                node: self.sources.get(disk)?.node,
+            })
+        };
         disks.iter().filter_map(holder).collect()
     }
 

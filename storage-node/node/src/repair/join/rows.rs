@@ -162,7 +162,7 @@ impl Joiner {
         let failed = &failures;
         let own = batch.disk.id();
         let copy = |holder, rows| self.copy_stretch(shared, failed, holder, rows).boxed();
-        let left = self.transfer((own, shared.limiter), wanted, copy).await;
+        let left = self.transfer(own, shared.limiter, wanted, copy).await;
         batch.failed = failures.into_inner();
         for rows in left.chunks(FetchRowsRequest::MAX) {
             let mut open = Vec::new();
@@ -181,7 +181,7 @@ impl Joiner {
         &self,
         batch: &Batch<'_>,
         failed: &Failures,
-        (holder, node): Holder,
+        holder: Holder,
         mut rows: Stretch<RowToCopy>,
     ) -> (Stretch<RowToCopy>, bool) {
         let mut left = Stretch::new();
@@ -193,14 +193,14 @@ impl Joiner {
 
             let mut request = FetchRowsRequest { rows: Vec::new() };
             for (_, RowToCopy { key, partition, .. }) in &rows {
-                let Some(to) = batch.sources[&holder].of.get(partition) else {
+                let Some(to) = batch.sources[&holder.disk].of.get(partition) else {
                     left.append(&mut rows);
                     return (left, false);
                 };
                 let epoch = batch.learning[partition].epoch;
                 request.rows.push((*to, *partition, epoch, key.clone()));
             }
-            let (reply, mut bodies) = match self.ask_with_retries(node, request).await {
+            let (reply, mut bodies) = match self.ask_with_retries(holder.node, request).await {
                 Ok((reply, bodies)) if !reply.rows.is_empty() => (reply, bodies),
                 other => break other.is_err_and(|error| is_silence(&error)),
             };
@@ -251,7 +251,9 @@ impl Joiner {
 
         for (stored, (partition, bytes)) in join_all(copies).await.into_iter().zip(sizes) {
             match stored {
-                Err(error) => drop(failed.lock().insert(partition, error.to_string())),
+                Err(error) => {
+                    failed.lock().insert(partition, error.to_string());
+                }
                 Ok(()) => {
                     spent += bytes;
                     let mut totals = self.totals.lock();

@@ -22,14 +22,15 @@ impl Joiner {
     /// answering.
     pub(in crate::repair) async fn transfer<'a, T: Wanted>(
         &self,
-        (own, limiter): (DiskId, &RateLimiter),
+        own: DiskId,
+        limiter: &RateLimiter,
         window: &mut Window<T>,
         copy: impl Fn(Holder, Stretch<T>) -> BoxFuture<'a, (Stretch<T>, bool)>,
     ) -> Vec<T> {
         let mut window = std::mem::replace(window, Window::new());
         let mut located = Vec::new();
         for holder in window.next_round() {
-            located.push(self.locate((own, limiter), &window, holder));
+            located.push(self.locate(own, limiter, &window, holder));
         }
         let positions = join_all(located).await;
         window.sort(positions);
@@ -65,14 +66,16 @@ impl Joiner {
     /// copy slower.
     async fn locate<T: Wanted>(
         &self,
-        (own, limiter): (DiskId, &RateLimiter),
+        own: DiskId,
+        limiter: &RateLimiter,
         window: &Window<T>,
-        (disk, node): Holder,
+        holder: Holder,
     ) -> Vec<u64> {
+        let Holder { disk, node } = holder;
         let level = self.layouts.borrow().as_ref().map(|layout| layout.level);
         let mut positions = Vec::new();
         loop {
-            let records = window.names((disk, node), positions.len(), usize::from(PIECE));
+            let records = window.names(holder, positions.len(), usize::from(PIECE));
             if records.is_empty() || level < Some(level::RECORD_LOCATIONS) {
                 return positions;
             }

@@ -8,7 +8,11 @@ use ringfort_wire::message::RecordName;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A disk to copy from.
-pub(in crate::repair) type Holder = (DiskId, NodeId);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::repair) struct Holder {
+    pub(in crate::repair) disk: DiskId,
+    pub(in crate::repair) node: NodeId,
+}
 /// Items in the order of a holder's log, each with its index in the window.
 pub(in crate::repair) type Stretch<T> = VecDeque<(usize, T)>;
 

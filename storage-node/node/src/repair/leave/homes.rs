@@ -75,7 +75,7 @@ impl<'a> HandoverCheck<'a> {
         while !doubtful.is_empty() {
             let scanned = self.disk.chunks_in(&doubtful, after).await?;
             for (chunk, partition) in scanned.found {
-                if !lacking.contains(&partition) && !self.is_home(partition, chunk).await {
+                if !lacking.contains(&partition) && !self.hand_over_chunk(partition, chunk).await {
                     lacking.insert(partition);
                 }
             }
@@ -162,7 +162,7 @@ impl<'a> HandoverCheck<'a> {
 
     /// Sends a chunk to the members that lack it, and returns whether this disk may delete it. It may if a majority has the
     /// chunk, nothing needs the chunk, or this copy is damaged.
-    async fn is_home(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
+    async fn hand_over_chunk(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
         let homes = self.homes_of(partition);
         let mut holders = 0;
         let mut without = Vec::new();

@@ -3,7 +3,7 @@
 
 use super::plan::{Step, has_heard_enough};
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
-use crate::repair::join::window::{Stretch, Wanted, Window};
+use crate::repair::join::window::{Holder, Stretch, Wanted, Window};
 use crate::replica::Learning;
 use futures_util::future::{FutureExt as _, join_all};
 use parking_lot::Mutex;
@@ -106,8 +106,8 @@ impl Rebuilder<'_> {
             };
             taking.boxed()
         };
-        let own = (self.disk.id(), self.limiter);
-        self.joiner.transfer(own, window, copy).await;
+        let own = self.disk.id();
+        self.joiner.transfer(own, self.limiter, window, copy).await;
     }
 
     /// Lists a partition's chunks, and adds those that this disk lacks to `window`. Whenever the window is full, copies its
@@ -157,12 +157,17 @@ impl Rebuilder<'_> {
                     }
                     Step::Make { mut from, .. } => {
                         from.sort_by_key(|(member, _)| member.disk);
-                        (from[0].0, listed.described[&from[0].1].0.id)
+                        let (member, piece) = from[0];
+                        let (source, _) = &listed.described[&piece];
+                        (member, source.id)
                     }
                     Step::Wait | Step::Skip => (learning.own, ChunkId::default()),
                 };
                 let node = partition.layout.node_of(member.disk);
-                let holder = (member.disk, node.ok_or("a member has no node")?.id);
+                let holder = Holder {
+                    disk: member.disk,
+                    node: node.ok_or("a member has no node")?.id,
+                };
                 let chunk = ChunkToTake {
                     partition,
                     learning,
@@ -282,12 +287,12 @@ fn take_listed<'p>(
         let passed = listing
             .pieces
             .partition_point(|(piece, _)| reached.is_none_or(|id| chunk_of(piece.id.0) <= id.0));
-        for piece in listing.pieces.drain(..passed) {
-            if let Some(id) = PieceId::parse(piece.0.id.0) {
+        for (piece, owner) in listing.pieces.drain(..passed) {
+            if let Some(id) = PieceId::parse(piece.id.0) {
                 let inventory = chunks
                     .entry(id.chunk())
                     .or_insert_with(|| Inventory::new(partition, id));
-                inventory.add(listing.member, piece);
+                inventory.add(listing.member, piece, owner);
             }
         }
     }

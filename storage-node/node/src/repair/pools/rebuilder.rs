@@ -89,10 +89,10 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    pub(super) fn add(&mut self, holder: Replica, piece: (ChunkRef, ChunkOwner)) {
-        if let Some(id) = PieceId::parse(piece.0.id.0) {
+    pub(super) fn add(&mut self, holder: Replica, piece: ChunkRef, owner: ChunkOwner) {
+        if let Some(id) = PieceId::parse(piece.id.0) {
             self.survey.held.push((holder, id.piece()));
-            self.described.insert(id.piece(), piece);
+            self.described.insert(id.piece(), (piece, owner));
         }
     }
 }
@@ -154,7 +154,7 @@ impl<'a> Rebuilder<'a> {
             match reply {
                 Some(FindPiecesReply::Held(pieces)) => pieces
                     .into_iter()
-                    .for_each(|piece| inventory.add(member, piece)),
+                    .for_each(|(piece, owner)| inventory.add(member, piece, owner)),
                 Some(FindPiecesReply::Ended) => {}
                 Some(FindPiecesReply::Refused(_)) | None => inventory.survey.silent.push(member),
             }
@@ -221,7 +221,7 @@ impl<'a> Rebuilder<'a> {
             kept.await.map_err(RebuildError::NotStored)?;
             self.joiner.totals.lock().pools.fragments += u64::from(piece != first);
             written += u64::from(made.len);
-            inventory.add(own, (made, owner));
+            inventory.add(own, made, owner);
         }
     }
 

@@ -88,7 +88,7 @@ async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
     let opened = (environment.clone(), shown.clone());
     let node = spawn_blocking(|| Node::open(config, opened.0, opened.1));
     let node = node.await.unwrap().unwrap();
-    node.take_disks_for_test();
+    node.confirm_disks_for_test();
     transport.insert(node.id(), Arc::clone(&node) as _);
     let layout = Arc::new(layout(node.disks_open()[0].id()));
     node.disks_open()[0].adopt_layout(&layout).await.unwrap();

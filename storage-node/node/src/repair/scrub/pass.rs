@@ -164,7 +164,7 @@ impl Pass<'_> {
             self.show();
             read_since_kept += piece.bytes;
             if read_since_kept >= KEEP_EVERY_BYTES
-                && self.is_quiet(&bad_places)
+                && self.is_all_repaired(&bad_places)
                 && !self.under_way.pass.is_ordered
             {
                 read_since_kept = 0;
@@ -182,7 +182,7 @@ impl Pass<'_> {
     }
 
     /// Whether all damage found so far is repaired. Only then may the position be saved, because a restart forgets the damage.
-    fn is_quiet(&self, bad_places: &[CorruptLocation]) -> bool {
+    fn is_all_repaired(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }
 

@@ -77,10 +77,11 @@ impl Sweeper {
         let now_ms = self.environment.now_ms();
         let rows = differences.into_iter().filter_map(|difference| {
             let either = [difference.mine, difference.theirs];
-            let newest = either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
+            let (row, partition, newest) =
+                either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
             scope
-                .covers(newest.2.time.ms(), now_ms, &self.pace)
-                .then_some((newest.0, newest.1))
+                .covers(newest.time.ms(), now_ms, &self.pace)
+                .then_some((row, partition))
         });
 
         let mended = stream::iter(rows)

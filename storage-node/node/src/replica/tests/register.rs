@@ -198,10 +198,10 @@ async fn a_copy_from_before_a_replay_has_a_lower_horizon() {
     let horizon = &rig.replica.inner.horizon;
     let before = horizon.granted_up_to();
     // The horizon is not raised again within a second.
-    horizon.show_life(ballot(50).time).await.unwrap();
+    horizon.raise_after_accept(ballot(50).time).await.unwrap();
     assert_eq!(horizon.granted_up_to(), before);
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
-    horizon.show_life(ballot(50).time).await.unwrap();
+    horizon.raise_after_accept(ballot(50).time).await.unwrap();
     assert!(horizon.granted_up_to() > before);
 }
 

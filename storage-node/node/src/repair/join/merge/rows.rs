@@ -15,13 +15,17 @@ use std::collections::BTreeMap;
 const FETCHED_AT_ONCE: usize = 64;
 
 /// A row, and the disks that hold it, lowest ballot first.
-type Listed = (RowKey, PartitionId, Vec<(Ballot, DiskId)>);
+struct Listed {
+    key: RowKey,
+    partition: PartitionId,
+    held: Vec<(Ballot, DiskId)>,
+}
 
 impl Merge<'_> {
     pub(super) async fn merge_rows(&self, survey: &Survey) -> MergeResult<()> {
         let scans = survey.scans(|id, _| {
             let copies = survey.copies[&id].iter();
-            copies.fold(0, |all, it| all | survey.differing[&(id, it.disk)].0)
+            copies.fold(0, |all, it| all | survey.differing[&(id, it.disk)].rows)
         });
         // The scan that is furthest behind comes first.
         let mut cursors = BTreeMap::from_iter(scans.keys().map(|disk| ((None, *disk), None)));
@@ -36,9 +40,13 @@ impl Merge<'_> {
                 limit,
             };
             let (reply, _) = self.ask(disk, request).await?;
-            for (key, id, ballot) in reply.rows {
+            for (key, partition, ballot) in reply.rows {
                 let entry = listed.entry(Some(row_order_key(&key)));
-                let (.., held) = entry.or_insert((key, id, Vec::new()));
+                let Listed { held, .. } = entry.or_insert(Listed {
+                    key,
+                    partition,
+                    held: Vec::new(),
+                });
                 held.push((ballot, disk));
                 held.sort_unstable();
             }
@@ -70,8 +78,10 @@ impl Merge<'_> {
 
         let mut doubted = Vec::new();
         let mut stores = Vec::new();
-        for (listed @ (key, id, _), fetched) in rows.iter().zip(fetched) {
-            let (Some((mut row, mut body)), Some(to)) = (fetched, self.partitions.get(id)) else {
+        for (listed, fetched) in rows.iter().zip(fetched) {
+            let key = &listed.key;
+            let to = self.partitions.get(&listed.partition);
+            let (Some((mut row, mut body)), Some(to)) = (fetched, to) else {
                 continue;
             };
             let is_live = || KeyState::decode(&row.state).is_ok_and(|it| it.head.is_some());
@@ -104,14 +114,15 @@ impl Merge<'_> {
     /// the row is not suspected of having been deleted.
     async fn fetch(
         &self,
-        (key, id, held): &Listed,
+        listed: &Listed,
         is_doubted: bool,
     ) -> MergeResult<Option<(FetchedRow, Payload)>> {
+        let Listed { key, held, .. } = listed;
         for &(ballot, disk) in held.iter().rev() {
             if !is_doubted && held.contains(&(ballot, self.disk.id())) {
                 break;
             }
-            let rows = vec![(any(disk), *id, ANY_EPOCH, key.clone())];
+            let rows = vec![(any(disk), listed.partition, ANY_EPOCH, key.clone())];
             let (mut reply, body) = self.ask(disk, FetchRowsRequest { rows }).await?;
             if let Some(row) = reply.rows.pop().flatten() {
                 return Ok(Some((row, body)));
@@ -122,8 +133,10 @@ impl Merge<'_> {
     }
 }
 
-fn is_doubted(survey: &Survey, (key, id, held): &Listed) -> bool {
+fn is_doubted(survey: &Survey, listed: &Listed) -> bool {
+    let Listed { key, held, .. } = listed;
     let is_aside = key.bucket == BucketId::SYSTEM && key.key.as_str().starts_with(ASIDE);
     let is_internal = is_aside || key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
-    !is_internal && (survey.copies.get(id)).is_some_and(|it| is_perhaps_deleted(it, held))
+    let copies = survey.copies.get(&listed.partition);
+    !is_internal && copies.is_some_and(|it| is_perhaps_deleted(it, held))
 }
