@@ -168,6 +168,7 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
+        ringfort_ring::invariant::enable();
         let folder = tempfile::tempdir().unwrap();
         for name in ["0", "1"] {
             ringfort_control::file::create_folder(&folder.path().join(name)).unwrap();

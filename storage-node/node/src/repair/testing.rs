@@ -37,6 +37,7 @@ impl Cluster {
         options: CoordinatorOptions,
         configure: impl Fn(u16, &mut NodeConfig),
     ) -> Self {
+        ringfort_ring::invariant::enable();
         let folder = tempfile::tempdir().unwrap();
         let (layouts, shown) = watch::channel(None);
         let transport = LocalTransport::new();

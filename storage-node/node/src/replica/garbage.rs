@@ -11,6 +11,7 @@ use ringfort_engine::{Commit, Mutation, StoredRow};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::invariant;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_ring::register::bound;
 use ringfort_ring::register::collect::Holding;
@@ -103,6 +104,10 @@ impl DiskReplica {
             });
             raised.await.map_err(node_error)?;
         }
+        invariant!(
+            self.engine().partition(request.partition).floor >= request.floor.max(guard.floor),
+            "a floor must only rise, and be durable before it is acknowledged: {request:?}"
+        );
 
         // Do not answer in an epoch that has ended in the meantime.
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
@@ -195,6 +200,11 @@ impl DiskReplica {
             });
             adopted.await.map_err(node_error)?;
         }
+        invariant!(
+            self.engine().partition(prepare.partition).bound >= bound.max(guard.bound),
+            "a birth bound must only rise, and be durable before the promise: {bound:?}"
+        );
+
         self.prepare(prepare).await
     }
 }

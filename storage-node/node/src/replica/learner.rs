@@ -11,6 +11,7 @@ use ringfort_engine::{EngineError, Mutation, PartitionFacts};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
+use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
@@ -291,7 +292,12 @@ impl DiskReplica {
         // Record the joins only now that the limits are durable. Otherwise a crash could leave a voting member without its
         // limits.
         let mut commits = Vec::new();
-        for (learning, _) in adoptions {
+        for (learning, adoption) in adoptions {
+            invariant!(
+                engine.partition(learning.partition).floor >= adoption.floor
+                    && engine.partition(learning.partition).bound >= adoption.bound,
+                "a new member must store the old members' limits before it joins"
+            );
             commits.push(engine.submit(Mutation::Joined {
                 partition: learning.partition,
                 epoch: learning.own.joined,

@@ -13,6 +13,7 @@ use ringfort_engine::partition_map::PartitionMap;
 use ringfort_engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
 use ringfort_ring::class::ChunkPlacement;
 use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
+use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::may_begin_alone;
@@ -157,6 +158,12 @@ impl Members {
         {
             let mut memberships = self.memberships.write();
             for (partition, membership) in &mut next {
+                invariant!(
+                    memberships
+                        .get(partition)
+                        .is_none_or(|old| old.epoch <= membership.epoch),
+                    "the epoch of partition {partition} must not fall"
+                );
                 // A new member may have finished joining while the epochs were being written. Let it vote now, because `open`
                 // will not be called for it again.
                 let has_joined =

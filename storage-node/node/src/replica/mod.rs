@@ -45,6 +45,7 @@ use ringfort_engine::{
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
+use ringfort_ring::invariant;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
@@ -435,6 +436,11 @@ impl DiskReplica {
                 "this disk has lost data of the partition and no longer votes there",
             ));
         }
+        invariant!(
+            facts.epoch >= epoch && facts.joined >= to.joined,
+            "a disk must store its epoch and its join before it votes: {to:?} in {epoch:?} with {facts:?}"
+        );
+
         Ok(Guard {
             epoch,
             generation: self.inner.generations.held(&self.inner.engine, bucket),

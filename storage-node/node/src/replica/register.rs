@@ -4,8 +4,9 @@ use super::slots::AcceptOutcome;
 use super::{DiskReplica, node_error};
 use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowLookup, StoredRow};
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::invariant;
 use ringfort_ring::level::Level;
-use ringfort_ring::register::acceptor::{self, Accepting};
+use ringfort_ring::register::acceptor::{self, Accepting, Claim, Guard};
 use ringfort_types::form::level_of;
 use ringfort_types::id::{Payload, RowKey};
 use ringfort_types::manifest::KeyState;
@@ -71,6 +72,11 @@ impl DiskReplica {
                 } else if !self.inner.horizon.covers(claim.ballot.time) {
                     Wait::Horizon
                 } else {
+                    self.assert_may_vote(key, claim, &guard, durable);
+                    invariant!(
+                        claim.ballot.time <= self.promised_up_to(),
+                        "a promise must lie within the durable horizon: {claim:?}"
+                    );
                     shard.promise(key, claim.ballot, now_ms);
                     return Ok(PrepareReply::Promised {
                         accepted: durable,
@@ -213,6 +219,7 @@ impl DiskReplica {
             return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal)));
         }
 
+        self.assert_may_vote(key, claim, &guard, durable);
         let commit = self.inner.engine.submit_in_group(Mutation::Row {
             partition: request.partition,
             epoch: claim.epoch,
@@ -223,6 +230,22 @@ impl DiskReplica {
         });
         shard.accepting(key, claim.ballot, guard.now_ms);
         Ok(AdmissionOutcome::Submitted(commit))
+    }
+
+    /// Asserts what must hold whenever this disk promises or accepts a ballot. `durable` is the ballot of the key's stored row.
+    fn assert_may_vote(&self, key: &RowKey, claim: &Claim, guard: &Guard, durable: Ballot) {
+        invariant!(
+            claim.ballot > durable.max(guard.floor),
+            "a ballot must exceed the stored row and the floor: {claim:?}, {durable:?}, {guard:?}"
+        );
+        invariant!(
+            claim.ballot.time > self.engine().horizon_found(),
+            "a ballot must exceed all promises from before the restart: {claim:?}"
+        );
+        invariant!(
+            claim.generation <= self.engine().generation(key.bucket),
+            "a generation must be durable before the disk votes in it: {claim:?}"
+        );
     }
 
     /// Waits until an Accept is durable or has failed, and then wakes the requests that wait for its key.

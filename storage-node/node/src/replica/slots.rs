@@ -6,6 +6,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_engine::EngineError;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::invariant;
 use ringfort_ring::register::acceptor::Slot;
 use ringfort_types::id::RowKey;
 use std::cell::OnceCell;
@@ -120,6 +121,10 @@ impl Shard {
     }
 
     pub(super) fn promise(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
+        invariant!(
+            ballot > self.slot(key, Ballot::ZERO).promised,
+            "a promise must exceed all earlier ones: {ballot:?} for {key:?}"
+        );
         self.raise(key, ballot, now_ms);
         self.evict_old_promises();
     }
@@ -135,6 +140,14 @@ impl Shard {
     /// Records a pending Accept, and raises the promise to its ballot at once.
     pub(super) fn accepting(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         let entry = self.raise(key, ballot, now_ms);
+        invariant!(
+            entry.promised == ballot,
+            "an Accept must not break a promise: {ballot:?} for {key:?}"
+        );
+        invariant!(
+            entry.pending.is_none(),
+            "only one Accept may be pending for {key:?}"
+        );
         entry.pending = Some(PendingAccept {
             ballot,
             fate: OnceCell::new(),
@@ -160,6 +173,10 @@ impl Shard {
 
     /// Records that an Accept is durable or has failed.
     pub(super) fn decided(&mut self, key: &RowKey, ballot: Ballot, done: &Result<(), EngineError>) {
+        invariant!(
+            self.slot(key, Ballot::ZERO).accepted == ballot,
+            "an Accept must stay pending until it is decided: {ballot:?} for {key:?}"
+        );
         let Some(entry) = self.entries.get_mut(key) else {
             return;
         };
@@ -171,10 +188,15 @@ impl Shard {
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
         // Drop the entry if it adds nothing: a stored row already acts as a promise of its own ballot.
-        let highest = entry.promised.max(entry.withdrawn);
+        let promised = entry.promised;
+        let highest = promised.max(entry.withdrawn);
         if entry.pending.is_none() && highest <= durable.max(self.forgotten) {
             self.entries.remove(key);
         }
+        invariant!(
+            self.slot(key, durable).promised >= promised,
+            "dropping an entry must not lower the promise for {key:?}"
+        );
     }
 
     fn evict_old_promises(&mut self) {

@@ -89,6 +89,7 @@ impl Rig {
     }
 
     async fn on_disk(id: DiskId, options: EngineOptions) -> Self {
+        ringfort_ring::invariant::enable();
         let disk = SimulatedDisk::new(1);
         let clock = Arc::new(HandClock(AtomicU64::new(START_MS)));
         let is_driven = options.is_driven_by_caller;

@@ -60,6 +60,7 @@ async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
 /// Prepares a disk with a deleted chunk (all bytes 7) and a damaged chunk (all bytes 9), applies `damage` to its folder, and
 /// returns the result of the first scrub.
 async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
+    ringfort_ring::invariant::enable();
     let folder = tempfile::tempdir().unwrap();
     let (layouts, shown) = watch::channel(None);
     let (transport, environment) = (LocalTransport::new(), Environment::os());

@@ -58,6 +58,7 @@ impl Model {
     /// Models the state after a write. The bit masks `fragments` and `wholes` say which slots got their fragment, and which a
     /// whole copy.
     fn new(code: usize, chunk: PieceId, fragments: u16, wholes: u16) -> Self {
+        ringfort_ring::invariant::enable();
         let (layout, mut pieces) = (LAYOUTS[code].clone(), BTreeSet::new());
         for slot in layout.slots(PARTITION).unwrap().all() {
             if fragments >> slot.index & 1 == 1 && chunk.piece() == Piece::Whole {
