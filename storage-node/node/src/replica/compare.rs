@@ -90,7 +90,7 @@ impl DiskReplica {
         (masks, refused)
     }
 
-    /// One page of the rows in the requested leaves.
+    /// Lists one page of the rows in the requested leaves (subdivisions of partitions).
     pub(crate) async fn scan_rows(
         &self,
         request: ScanRowsRequest,
@@ -118,7 +118,7 @@ impl DiskReplica {
         })
     }
 
-    /// One page of the chunks in the requested leaves: as many as can be described in one time slice.
+    /// Lists one page of the chunks in the requested leaves (subdivisions of partitions). Stops early if it runs out of time.
     pub(crate) async fn scan_chunks(
         &self,
         request: ScanChunksRequest,

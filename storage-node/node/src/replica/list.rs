@@ -212,6 +212,7 @@ impl Cursor {
             self.fetched += rows.len();
             self.batch = rows.into();
 
+            // Use smaller batches near the page's expected end, so that few rows are read in vain.
             let distance = self.expected.abs_diff(self.fetched);
             self.batch_len = distance
                 .clamp(BATCH_NEAR_END, BATCH)

@@ -139,6 +139,7 @@ impl Members {
             }
         }
 
+        // Stop admitting writes in the old epochs before the new epochs are queued in the log.
         self.close(&next);
         // Update the placement first, because the partitions of a new storage class need it as soon as they serve requests.
         *self.chunk_placement.write() = Some(layout.chunk_placement());

@@ -89,6 +89,7 @@ impl DiskReplica {
                 wait
             };
 
+            // The locks are released while waiting, so the next iteration checks everything again.
             match wait {
                 Wait::Fate(mut fate) => {
                     // The sender always sends an outcome before it is dropped. If it ever does not, fail instead of looping
@@ -166,6 +167,7 @@ impl DiskReplica {
             }
         };
 
+        // A duplicate of this Accept is already being written, so share its outcome.
         let done = fate.wait_for(Option::is_some).await;
         match done.ok().and_then(|fate| fate.clone()) {
             Some(Ok(())) => Ok(AcceptReply::Accepted),

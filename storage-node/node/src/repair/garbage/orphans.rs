@@ -106,6 +106,7 @@ impl Pass<'_> {
                 continue;
             }
 
+            // Most chunks are in use, which this disk's own rows can often show without asking other replicas.
             let row = RowKey::object(key.0, key.2.clone());
             if !self.may_be_gone(key.0).await {
                 chunks.retain(|(_, owner)| !is_young(&owner.owner, bound));
@@ -171,6 +172,7 @@ impl Pass<'_> {
         }
 
         let coordinator = self.collector.coordinator.clone();
+        // Make sure that the suspects' writers can never commit, and then check once more whether one already has.
         let state = coordinator
             .write_with_bound::<KeyState>(bucket, row, bound)
             .await?;

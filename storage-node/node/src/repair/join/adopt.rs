@@ -115,6 +115,7 @@ impl Joiner {
             }
         }
 
+        // Take the lowest floors first, so that one far in the future is used only if a majority needs it.
         said.sort_unstable();
         let latest = self.latest_sane();
         let mut answered = BTreeSet::new();

@@ -165,6 +165,7 @@ impl Joiner {
         let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
 
+        // Copy the partitions with the fewest surviving members to spare first.
         let urgency = |one: &Learning| {
             let code = layout.code_of(one.partition);
             let left = one.old.iter().filter(|old| !is_lost(layout, one, old));

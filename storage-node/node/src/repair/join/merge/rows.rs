@@ -54,6 +54,7 @@ impl Merge<'_> {
                 cursors.insert((Some(row_order_key(&last)), disk), Some(last));
             }
 
+            // Take the rows that every scan has passed: all their holders are known now.
             let rest = cursors.keys().next().map(|it| listed.split_off(&it.0));
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
