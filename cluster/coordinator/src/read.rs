@@ -8,6 +8,7 @@ use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{BodyNeed, BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
 use crate::congestion::round_deadline;
+use crate::fanout::Answers;
 use crate::hedge::PATIENCE_MIN;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -17,6 +18,7 @@ use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::RowKey;
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{ReadReply, ReadRequest};
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
@@ -36,8 +38,8 @@ enum BodyFrom {
     All,
 }
 
-/// The result of one read round.
-enum Round {
+/// The result of asking a register's replicas once.
+enum ReadOutcome {
     Agreed(AgreedValue),
     /// A majority answered, but no majority holds the same ballot.
     Split,
@@ -53,6 +55,118 @@ struct AgreedValue {
     state: Option<Bytes>,
     body: Option<Bytes>,
     holders: Vec<Replica>,
+}
+
+/// The replicas that one round has asked for the inline body.
+#[derive(Clone, Copy)]
+struct BodySenders {
+    choice: BodyFrom,
+    /// The nearest of the replicas that the round asks first.
+    nearest: Option<Replica>,
+}
+
+impl BodySenders {
+    fn includes(self, replica: Replica) -> bool {
+        match self.choice {
+            BodyFrom::Nobody => false,
+            BodyFrom::Nearest => Some(replica) == self.nearest,
+            BodyFrom::All => true,
+        }
+    }
+}
+
+/// What one replica holds of the register.
+struct ReplicaRow {
+    from: Replica,
+    accepted: Ballot,
+    state: Option<Bytes>,
+    /// The inline body, or `None` if this replica was not asked for it.
+    body: Option<Bytes>,
+}
+
+/// The replies that one round has received.
+struct ReadReplies {
+    reader: Reader,
+    /// The reader's verdict after the latest reply.
+    reading: Reading,
+    rows: Vec<ReplicaRow>,
+    errors: Vec<String>,
+    first_refusal: Option<Refusal>,
+}
+
+impl ReadReplies {
+    fn new(place: &Place) -> Self {
+        Self {
+            reader: Reader::new(place.rule.clone()),
+            reading: Reading::Wait,
+            rows: Vec::new(),
+            errors: Vec::new(),
+            first_refusal: None,
+        }
+    }
+
+    fn record(
+        &mut self,
+        from: Replica,
+        reply: Result<(ReadReply, Bytes), CallError>,
+        senders: BodySenders,
+    ) {
+        self.reading = match reply {
+            Ok((ReadReply::Row { accepted, state }, body)) => {
+                let body = senders.includes(from).then_some(body);
+                self.rows.push(ReplicaRow {
+                    from,
+                    accepted,
+                    state,
+                    body,
+                });
+                self.reader.on_answer(from, accepted)
+            }
+            Ok((ReadReply::Refused(refusal), _)) => {
+                self.first_refusal.get_or_insert(refusal);
+                self.reader.on_unreachable(from)
+            }
+            Err(error) => {
+                self.errors.push(error.to_string());
+                self.reader.on_unreachable(from)
+            }
+        };
+    }
+
+    /// Whether the agreed value may have an inline body, and the one replica that was asked for it has not sent its row.
+    fn awaits_body(&self, agreed: Ballot, senders: BodySenders) -> bool {
+        let has_no_row = |replica| self.rows.iter().all(|row| row.from != replica);
+        senders.choice == BodyFrom::Nearest
+            && !agreed.is_zero()
+            && senders.nearest.is_some_and(has_no_row)
+    }
+
+    /// Returns the outcome of a round in which no majority has agreed.
+    fn into_failure(self) -> ReadOutcome {
+        if self.reading == Reading::Split {
+            ReadOutcome::Split
+        } else if let Some(refusal) = self.first_refusal {
+            ReadOutcome::Refused(refusal)
+        } else if self.reader.has_majority_answered() {
+            // A majority answered but disagrees, and the remaining replicas are too slow. Settle without them.
+            ReadOutcome::Split
+        } else {
+            ReadOutcome::Impossible(self.errors.join("; "))
+        }
+    }
+}
+
+impl AgreedValue {
+    /// Takes the value at `ballot` from the replicas' rows.
+    fn from_rows(ballot: Ballot, mut rows: Vec<ReplicaRow>) -> Self {
+        rows.retain(|row| row.accepted == ballot);
+        Self {
+            ballot,
+            holders: rows.iter().map(|row| row.from).collect(),
+            body: rows.iter_mut().find_map(|row| row.body.take()),
+            state: rows.into_iter().next().and_then(|row| row.state),
+        }
+    }
 }
 
 impl Coordinator {
@@ -86,7 +200,7 @@ impl Coordinator {
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let mut budget = RetryBudget::until(deadline);
         let (mut has_split, mut is_retry) = (false, false);
-        let mut last = Cow::from("no majority answered in time");
+        let mut last_error = Cow::from("no majority answered in time");
         let mut body_from = if wants_body {
             BodyFrom::Nearest
         } else {
@@ -105,9 +219,9 @@ impl Coordinator {
                 .await;
             is_retry = true;
 
-            let is_answered = !matches!(round, Round::Impossible(_));
+            let is_answered = !matches!(round, ReadOutcome::Impossible(_));
             match round {
-                Round::Agreed(agreed) => {
+                ReadOutcome::Agreed(agreed) => {
                     let whole = self.with_body::<S>(bucket, row, &place, agreed, wants_body);
                     if let Some(row) = whole.await? {
                         return Ok(row);
@@ -117,28 +231,28 @@ impl Coordinator {
                         continue;
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
-                    last = "no reachable replica has the body".into();
+                    last_error = "no reachable replica has the body".into();
                     if self.is_behind_slow_link(bucket, row) {
                         body_from = BodyFrom::All;
                     }
                     self.pause(20).await;
                 }
                 // Replicas usually disagree because a write is in flight. Let it finish, because settling would only delay it.
-                Round::Split if !has_split => {
+                ReadOutcome::Split if !has_split => {
                     has_split = true;
                     self.pause(10).await;
                 }
                 // Rare branches are boxed, because every read allocates and copies this future.
-                Round::Split => Box::pin(self.settle::<S>(bucket, row, false)).await?,
-                Round::Refused(refusal) => match refusal.reason {
+                ReadOutcome::Split => Box::pin(self.settle::<S>(bucket, row, false)).await?,
+                ReadOutcome::Refused(refusal) => match refusal.reason {
                     Reason::Generation => return Err(ReadError::BucketChanged),
                     _ => self.await_newer_layout(&place.view).await,
                 },
-                Round::Impossible(why) => {
+                ReadOutcome::Impossible(why) => {
                     if !self.may_try_again(&mut budget).await {
                         return Err(ReadError::NotEnoughReplicas(why));
                     }
-                    last = why.into();
+                    last_error = why.into();
                 }
             }
 
@@ -148,7 +262,7 @@ impl Coordinator {
                 budget.note_answers();
             }
         }
-        Err(ReadError::NotEnoughReplicas(last.into_owned()))
+        Err(ReadError::NotEnoughReplicas(last_error.into_owned()))
     }
 
     /// Waits between `ms` and twice `ms` milliseconds.
@@ -157,6 +271,7 @@ impl Coordinator {
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
     }
 
+    /// Asks the replicas for the row once. If a majority agrees, repairs the others in the background.
     async fn read_round(
         &self,
         bucket: BucketRef,
@@ -164,141 +279,119 @@ impl Coordinator {
         place: &Place,
         body_from: BodyFrom,
         is_retry: bool,
-    ) -> Round {
+    ) -> ReadOutcome {
+        let (mut answers, senders) = self.send_reads(bucket, row, place, body_from, is_retry);
+        let replies = self.collect_replies(place, senders, &mut answers).await;
+        let Reading::Agreed(ballot) = replies.reading else {
+            return replies.into_failure();
+        };
+
+        let round = RepairRound {
+            agreed: ballot,
+            highest: replies.rows.iter().map(|row| row.accepted).max(),
+            unanswered: answers.drop_reserve(),
+            reader: replies.reader,
+            answers,
+        };
+        self.repair_later(bucket, row, place, round);
+
+        ReadOutcome::Agreed(AgreedValue::from_rows(ballot, replies.rows))
+    }
+
+    /// Sends the requests of one round. Returns their pending answers, and which replicas were asked for the inline body.
+    fn send_reads(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        place: &Place,
+        body_from: BodyFrom,
+        is_retry: bool,
+    ) -> (Answers<ReadReply>, BodySenders) {
         let (recipients, count) = self.choose(place, is_retry);
         // Ties for the nearest replica are broken at random.
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
         let asked = recipients[..count].iter().cycle().skip(start).take(count);
-        let preferred = asked
+        let nearest = asked
             .min_by_key(|recipient| self.distance(place, **recipient))
             .map(|(replica, _)| *replica);
-        let sends_body = move |replica| match body_from {
-            BodyFrom::Nobody => false,
-            BodyFrom::Nearest => Some(replica) == preferred,
-            BodyFrom::All => true,
+        let senders = BodySenders {
+            choice: body_from,
+            nearest,
         };
+
         let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
-        let mut answers = self.fan_out_first((recipients, count), move |to| ReadRequest {
+        let answers = self.fan_out_first((recipients, count), move |to| ReadRequest {
             to,
             partition,
             epoch,
             generation: bucket.generation,
             key: key.clone(),
-            wants_body: sends_body(to),
+            wants_body: senders.includes(to),
         });
-        let mut reader = Reader::new(place.rule.clone());
-        let mut rows: Vec<(Replica, Ballot, Option<Bytes>, Option<Bytes>)> = Vec::new();
-        let mut errors: Vec<String> = Vec::new();
-        let mut refused: Option<Refusal> = None;
+        (answers, senders)
+    }
+
+    /// Collects replies until a majority agrees and the inline body has arrived, or until waiting longer is not worth it.
+    async fn collect_replies(
+        &self,
+        place: &Place,
+        senders: BodySenders,
+        answers: &mut Answers<ReadReply>,
+    ) -> ReadReplies {
+        let mut replies = ReadReplies::new(place);
         let mut deadline = round_deadline();
-        let mut hedge: Option<Instant> = None;
-        let mut agreed: Option<Ballot> = None;
+        // Set once a majority agrees and only the body is missing. After this time, the caller asks another replica for it.
+        let mut body_deadline: Option<Instant> = None;
+
         let began = Instant::now();
         let body_due = began + self.inner.body_latency.patience();
-        if body_from != BodyFrom::Nobody {
+        if senders.choice != BodyFrom::Nobody {
             answers.postpone_reserve(body_due);
         }
         answers.wait_for_first_calls().await;
+
         loop {
-            let until = hedge.unwrap_or(deadline);
+            let until = body_deadline.unwrap_or(deadline);
             let answer = match answers.ready() {
                 None => timeout_at(until, answers.next()).await,
                 arrived => Ok(arrived),
             };
             let Ok(answer) = answer else {
-                // A second copy of the body would only lengthen the queue that the first is in.
-                if hedge.is_some()
+                // If all links are congested, keep waiting for the body. A second copy would only add to the congestion.
+                if body_deadline.is_some()
                     && until < deadline
-                    && self.has_only_congested_links(place, preferred)
+                    && self.has_only_congested_links(place, senders.nearest)
                 {
-                    hedge = Some(Instant::now() + STRAGGLER);
+                    body_deadline = Some(Instant::now() + STRAGGLER);
                     continue;
                 }
                 break;
             };
             let Some((from, reply)) = answer else { break };
-            let reading = match reply {
-                Ok((ReadReply::Row { accepted, state }, body)) => {
-                    // If the reserve was due, the body may have waited here for a late replica.
-                    if !body.is_empty() && Instant::now() < body_due {
-                        self.inner.body_latency.note(began.elapsed());
-                    }
-                    let body = sends_body(from).then_some(body);
-                    rows.push((from, accepted, state, body));
-                    reader.on_answer(from, accepted)
+
+            // Do not time a body after `body_due`. It may have arrived long ago, while we waited for a late replica.
+            if let Ok((ReadReply::Row { .. }, body)) = &reply
+                && !body.is_empty()
+                && Instant::now() < body_due
+            {
+                self.inner.body_latency.note(began.elapsed());
+            }
+            replies.record(from, reply, senders);
+
+            match replies.reading {
+                Reading::Agreed(ballot) if replies.awaits_body(ballot, senders) => {
+                    body_deadline.get_or_insert(body_due.max(Instant::now() + PATIENCE_MIN));
                 }
-                Ok((ReadReply::Refused(refusal), _)) => {
-                    refused.get_or_insert(refusal);
-                    reader.on_unreachable(from)
-                }
-                Err(error) => {
-                    errors.push(error.to_string());
-                    reader.on_unreachable(from)
-                }
-            };
-            match reading {
-                Reading::Agreed(ballot) => {
-                    agreed = Some(ballot);
-                    let has_body = rows
-                        .iter()
-                        .any(|(_, accepted, _, body)| *accepted == ballot && body.is_some());
-                    let is_body_to_come = body_from == BodyFrom::Nearest
-                        && !ballot.is_zero()
-                        && !has_body
-                        && preferred
-                            .is_some_and(|replica| rows.iter().all(|(from, ..)| *from != replica));
-                    if !is_body_to_come {
-                        break;
-                    }
-                    hedge.get_or_insert(body_due.max(Instant::now() + PATIENCE_MIN));
-                }
-                Reading::Split => return Round::Split,
-                Reading::Impossible => break,
+                Reading::Agreed(_) | Reading::Split | Reading::Impossible => break,
                 Reading::Wait => {
-                    // A paused replica must not hold up what an identity round can decide without it.
-                    if reader.has_majority_answered() {
+                    // A majority that disagrees can settle the row by itself, so a paused replica must not hold it up.
+                    if replies.reader.has_majority_answered() {
                         deadline = deadline.min(Instant::now() + STRAGGLER);
                     }
                 }
             }
         }
-        let Some(ballot) = agreed else {
-            if let Some(refusal) = refused {
-                return Round::Refused(refusal);
-            }
-            // A majority answered but disagrees, and the straggler is too slow. Settle without it.
-            if reader.has_majority_answered() {
-                return Round::Split;
-            }
-            return Round::Impossible(errors.join("; "));
-        };
-        let round = RepairRound {
-            agreed: ballot,
-            highest: rows.iter().map(|(_, accepted, ..)| *accepted).max(),
-            unanswered: answers.drop_reserve(),
-            reader,
-            answers,
-        };
-        self.repair_later(bucket, row, place, round);
-        let holders = rows
-            .iter()
-            .filter(|(_, accepted, ..)| *accepted == ballot)
-            .map(|(from, ..)| *from)
-            .collect();
-        let body = rows
-            .iter()
-            .filter(|(_, accepted, ..)| *accepted == ballot)
-            .find_map(|(.., body)| body.clone());
-        let state = rows
-            .into_iter()
-            .find(|(_, accepted, ..)| *accepted == ballot)
-            .and_then(|(_, _, state, _)| state);
-        Round::Agreed(AgreedValue {
-            ballot,
-            state,
-            body,
-            holders,
-        })
+        replies
     }
 
     /// Whether the link to `asked` is congested, and no replica that answers has a clear one.
@@ -334,8 +427,8 @@ impl Coordinator {
         if wants_body && len > 0 {
             match agreed.body {
                 Some(found) if is_whole(&found) => body = found,
-                rotten => {
-                    if rotten.is_some() {
+                damaged => {
+                    if damaged.is_some() {
                         self.rewrite_later(bucket, row);
                     }
                     let wanted = (agreed.ballot, len);
@@ -344,7 +437,7 @@ impl Coordinator {
                         Some(found) => body = found,
                         None => {
                             // The damage log is about object versions, and Ringfort's internal buckets hold none.
-                            if rotten.is_some() && !row.bucket.may_use_reserve() {
+                            if damaged.is_some() && !row.bucket.may_use_reserve() {
                                 self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
                             }
                             return Ok(None);

@@ -6,14 +6,31 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Step};
 
+/// The proposer's next step, and the new state and inline body if the operation wants to write.
+pub(super) type Decided<S> = (Step, Option<(S, InlineBody)>);
+
+/// The value that a decision is based on.
+struct CurrentValue<S> {
+    /// The decoded state, or `None` for the empty register.
+    state: Option<S>,
+    /// Whether the value is known to be chosen, because a majority holds it at one ballot.
+    is_settled: bool,
+    /// The history to use if the register is empty.
+    empty_history: RecentOperations,
+}
+
+impl<S: RegisterState> CurrentValue<S> {
+    fn operations(&self) -> &RecentOperations {
+        self.state
+            .as_ref()
+            .map_or(&self.empty_history, RegisterState::operations)
+    }
+}
+
 impl<S: RegisterState> Round<'_, S> {
     /// Decides what to do with the value that the promises reported. Returns the proposer's next step, and the new state and
     /// inline body if there is a value to write.
-    #[allow(clippy::type_complexity, reason = "read in one place only")]
-    pub(super) fn decide(
-        &mut self,
-        decide: &mut Decide<'_, S>,
-    ) -> Result<(Step, Option<(S, InlineBody)>), WriteError> {
+    pub(super) fn decide(&mut self, decide: &mut Decide<'_, S>) -> Result<Decided<S>, WriteError> {
         let Some(view) = self.proposer.view() else {
             return Ok((self.proposer.abandon(), None));
         };
@@ -25,6 +42,7 @@ impl<S: RegisterState> Round<'_, S> {
             floor,
             holders: self.proposer.holders(),
         });
+
         let mut state = match view.state.map(|bytes| S::decode_state(bytes)).transpose() {
             Ok(state) => state,
             Err(error) => return Err(WriteError::Corrupt(error.to_string())),
@@ -32,41 +50,59 @@ impl<S: RegisterState> Round<'_, S> {
         if let Some(state) = state.as_mut().filter(|_| view.is_settled) {
             state.end_wait();
         }
-        let empty = RecentOperations::after_empty(floor);
-        let operations = state.as_ref().map_or(&empty, RegisterState::operations);
-        let since = operations.since();
+        let current = CurrentValue {
+            state,
+            is_settled: view.is_settled,
+            empty_history: RecentOperations::after_empty(floor),
+        };
+        let since = current.operations().since();
         self.since = since;
+
         if let Some(identity) = self.identity {
             return Ok((self.proposer.decide(identity, since), None));
         }
-        let own = operations.find(self.operation.id.id);
-        let earlier = self
-            .operation
-            .invocation
-            .and_then(|invocation| operations.find_invocation(invocation));
-        if let (Some(record), Some(value)) = (own.or(earlier).cloned(), state.clone()) {
+        if let Some(record) = self.own_record(current.operations())
+            && let Some(state) = &current.state
+        {
             self.pending = PendingOutcome::AlreadyDone {
-                record,
-                state: value,
+                record: record.clone(),
+                state: state.clone(),
             };
             return Ok((self.proposer.decide(Decision::AlreadyDone, since), None));
         }
-        let chosen = view.is_settled.then_some(accepted);
+
+        let chosen = current.is_settled.then_some(accepted);
         if self.has_read_rows && self.unresolved.prove_absent(since, chosen) {
             // No earlier Accept of this operation was applied, so it does not matter how far back the history reaches.
             self.since = Ballot::ZERO;
         }
-        let since = self.since;
-        let ballot = self.proposer.ballot();
+
         let change = decide(Seen {
-            state: state.as_ref(),
-            ballot,
+            state: current.state.as_ref(),
+            ballot: self.proposer.ballot(),
             accepted,
             rows: &self.lookups.rows,
             clocks: self.clocks,
             generation: self.bucket.latest_snapshot.map(|_| self.bucket.generation),
         });
-        let mut recorded = (self.operation.id.id, self.operation.invocation);
+        self.stage_change(change, current)
+    }
+
+    /// Finds the record of this operation, or of the client's earlier try of the same request.
+    fn own_record<'r>(&self, operations: &'r RecentOperations) -> Option<&'r OperationRecord> {
+        let own = operations.find(self.operation.id.id);
+        own.or_else(|| operations.find_invocation(self.operation.invocation?))
+    }
+
+    /// Turns the operation's `change` into the proposer's next step. If rows must be read or written first, leaves them in
+    /// `self.wanted` or `self.rows`, and returns [`Step::Decide`].
+    fn stage_change(
+        &mut self,
+        change: Change<S, ()>,
+        current: CurrentValue<S>,
+    ) -> Result<Decided<S>, WriteError> {
+        let mut record_id = self.operation.id.id;
+        let mut invocation = self.operation.invocation;
         let (rows, needs_room, change) = match change {
             Change::WriteBehind {
                 rows,
@@ -77,12 +113,14 @@ impl<S: RegisterState> Round<'_, S> {
                 if is_in_place {
                     // Record a random id, so that no retry mistakes this attempt for applied. Some record is needed: older
                     // releases notice that a version's row has changed only if the key's value changes too.
-                    recorded = (self.coordinator.environment().random_id(), None);
+                    record_id = self.coordinator.environment().random_id();
+                    invocation = None;
                 }
                 (rows, needs_room, *then)
             }
             change => (Vec::new(), false, change),
         };
+
         match change {
             // Rows are only ever written together with a value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
@@ -92,38 +130,43 @@ impl<S: RegisterState> Round<'_, S> {
             }
             Change::Refuse(()) => {
                 self.pending = PendingOutcome::Refuse;
-                Ok((self.proposer.decide(Decision::Refuse, since), None))
+                Ok((self.proposer.decide(Decision::Refuse, self.since), None))
             }
             Change::Write {
                 state: mut next,
                 body,
                 answer,
             } => {
-                let mut remembered = operations.clone();
+                let mut remembered = current.operations().clone();
                 if self.operation.is_recorded {
                     remembered.push(OperationRecord {
-                        id: recorded.0,
-                        invocation: recorded.1,
-                        ballot,
+                        id: record_id,
+                        invocation,
+                        ballot: self.proposer.ballot(),
                         answer,
                     });
                 }
                 *next.operations_mut() = remembered;
-                if let Some(before) = state.as_ref().filter(|_| !view.is_settled) {
+
+                let before = current.state.as_ref();
+                if let Some(before) = before
+                    && !current.is_settled
+                {
                     next.keep_undecided(before);
                 }
-                self.needs_room = needs_room
-                    || (next.adds_to(state.as_ref()) && !self.row.bucket.may_use_reserve());
-                self.check_write(&mut next, &body, state.as_ref())?;
+                self.needs_room =
+                    needs_room || (next.adds_to(before) && !self.row.bucket.may_use_reserve());
+                self.check_write(&mut next, &body, before)?;
+
                 self.pending = PendingOutcome::Write {
                     state: next.clone(),
-                    replaced: state,
+                    replaced: current.state,
                 };
                 if !rows.is_empty() {
                     self.rows = rows;
                     return Ok((Step::Decide, Some((next, body))));
                 }
-                let step = self.proposer.decide(Decision::Write, since);
+                let step = self.proposer.decide(Decision::Write, self.since);
                 Ok((step, Some((next, body))))
             }
         }

@@ -3,14 +3,12 @@
 //! Every change to a version is chosen in the key's register. So if the Accept is chosen, no version has changed since its row was
 //! read, however busy the key is. The rows are valid for one attempt only.
 
+use super::decide::Decided;
 use super::{Decide, Round};
 use crate::rounds::Rounds;
-use crate::{
-    BucketRef, Coordinator, FoundRow, InlineBody, ReadError, RegisterState, RowRead, WriteError,
-};
+use crate::{BucketRef, Coordinator, FoundRow, ReadError, RegisterState, RowRead, WriteError};
 use bytes::Bytes;
 use futures_util::future::{join, try_join_all};
-use ringfort_ring::register::proposer::Step;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
@@ -27,7 +25,7 @@ impl<S: RegisterState> Round<'_, S> {
     pub(super) async fn decide_with_rows(
         &mut self,
         decide: &mut Decide<'_, S>,
-    ) -> Result<(Step, Option<(S, InlineBody)>), WriteError> {
+    ) -> Result<Decided<S>, WriteError> {
         self.lookups = Lookups::default();
         loop {
             let decided = self.decide(decide)?;
