@@ -30,7 +30,7 @@ pub(super) struct Answers<R> {
     transfers: Vec<AbortHandle>,
     /// The number of calls whose answers the caller has not taken yet.
     awaited: usize,
-    reserve: Option<SpareReplicas>,
+    spares: Option<SpareReplicas>,
 }
 
 /// The replicas that a request has left out so far, because it went to a majority first.
@@ -41,7 +41,7 @@ struct SpareReplicas {
     heard: Vec<Replica>,
     /// Closes when all the replicas that were asked first have answered.
     first_calls: oneshot::Receiver<()>,
-    ask: Box<AskReserve>,
+    ask: Box<AskSpares>,
 }
 
 /// State shared by the calls that go out before any spare replica is asked. The first call to succeed records its latency.
@@ -53,7 +53,7 @@ struct FirstCalls {
 }
 
 /// Sends the request to the spare replicas, given those that have answered so far. Returns the number of calls started.
-type AskReserve = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
+type AskSpares = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
 impl<R> Answers<R> {
     fn new(receiver: mpsc::UnboundedReceiver<Box<Answer<R>>>, awaited: usize) -> Self {
@@ -61,23 +61,23 @@ impl<R> Answers<R> {
             receiver,
             transfers: Vec::new(),
             awaited,
-            reserve: None,
+            spares: None,
         }
     }
 
     /// Gives the replicas that were asked first at least until `due` to answer, before the spare replicas are asked.
-    pub(super) fn postpone_reserve(&mut self, due: Instant) {
-        if let Some(reserve) = &mut self.reserve {
-            reserve.due = reserve.due.max(due);
+    pub(super) fn postpone_spares(&mut self, due: Instant) {
+        if let Some(spares) = &mut self.spares {
+            spares.due = spares.due.max(due);
         }
     }
 
     /// Waits until the replicas that were asked first have all answered, or are late. A caller that needs all their answers then
     /// wakes once, instead of once per answer. Returns at once if there are no spare replicas. Call this only once.
     pub(super) async fn wait_for_first_calls(&mut self) {
-        if let Some(reserve) = &mut self.reserve {
+        if let Some(spares) = &mut self.spares {
             // The result does not matter here: `next` finds out whether the replicas answered or were late.
-            let _ = timeout_at(reserve.due, &mut reserve.first_calls).await;
+            let _ = timeout_at(spares.due, &mut spares.first_calls).await;
         }
     }
 
@@ -85,29 +85,29 @@ impl<R> Answers<R> {
     ///
     /// Asks the spare replicas once those that were asked first have all answered, or are late.
     pub(super) async fn next(&mut self) -> Option<Answer<R>> {
-        if let Some(reserve) = &self.reserve
+        if let Some(spares) = &self.spares
             && self.awaited > 0
-            && let Ok(answer) = timeout_at(reserve.due, self.receiver.recv()).await
+            && let Ok(answer) = timeout_at(spares.due, self.receiver.recv()).await
         {
             return answer.map(|answer| self.taken(*answer));
         }
-        if let Some(reserve) = self.reserve.take() {
-            self.awaited += (reserve.ask)(&reserve.heard);
+        if let Some(spares) = self.spares.take() {
+            self.awaited += (spares.ask)(&spares.heard);
         }
         self.receiver.recv().await.map(|answer| self.taken(*answer))
     }
 
     fn taken(&mut self, answer: Answer<R>) -> Answer<R> {
         self.awaited -= 1;
-        if let Some(reserve) = &mut self.reserve {
-            reserve.heard.push(answer.0);
+        if let Some(spares) = &mut self.spares {
+            spares.heard.push(answer.0);
         }
         answer
     }
 
     /// Makes sure that no spare replica is asked from now on. Returns how many answers are still to come.
-    pub(super) fn drop_reserve(&mut self) -> usize {
-        self.reserve = None;
+    pub(super) fn drop_spares(&mut self) -> usize {
+        self.spares = None;
         self.awaited
     }
 
@@ -244,7 +244,7 @@ impl Coordinator {
         });
         let mut answers = Answers::new(receiver, ask(&recipients[..count], held.map(Arc::new)));
 
-        answers.reserve = first_calls.map(|first_calls| SpareReplicas {
+        answers.spares = first_calls.map(|first_calls| SpareReplicas {
             due: Instant::now() + self.inner.row_latency.patience(),
             heard: Vec::new(),
             first_calls,

@@ -235,7 +235,9 @@ impl Coordinator {
             if any(Cause::TimedOut) {
                 budget.note_answers();
             }
-            damaged_attempts += usize::from(any(Cause::Damaged));
+            if any(Cause::Damaged) {
+                damaged_attempts += 1;
+            }
             let is_hopeless = damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count();
             // Report `Corrupt` only if no replica can have an intact copy. Background jobs skip a corrupt chunk, but wait for one
             // whose holder may return.

@@ -191,7 +191,7 @@ impl Coordinator {
                 }
             }
 
-            let mended = stream::iter(rows)
+            let failed = stream::iter(rows)
                 .map(|(row, bucket)| async move {
                     let mended = self.repair_row(bucket, &row).await;
                     (row, bucket, mended)
@@ -200,8 +200,8 @@ impl Coordinator {
                 .filter(|(_, _, mended)| std::future::ready(mended.is_err()))
                 .collect::<Vec<_>>()
                 .await;
-            let is_stuck = !mended.is_empty() || !are_chunks_noted || !are_deleted;
-            for (row, bucket, _) in mended {
+            let is_stuck = !failed.is_empty() || !are_chunks_noted || !are_deleted;
+            for (row, bucket, _) in failed {
                 let replica = Replica {
                     disk,
                     joined: ringfort_ring::id::Epoch::default(),

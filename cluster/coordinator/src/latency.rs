@@ -86,7 +86,10 @@ impl Coordinator {
     /// calls of this kind are not timed.
     pub fn time_served(&self, request: &Request) -> Option<CallTimer> {
         let samples = &self.inner.latencies.samples;
-        let timer = (samples.load(Relaxed) < SAMPLES_MAX).then(|| self.time(request, None))??;
+        if samples.load(Relaxed) >= SAMPLES_MAX {
+            return None;
+        }
+        let timer = self.time(request, None)?;
         samples.fetch_add(1, Relaxed);
         Some(timer)
     }

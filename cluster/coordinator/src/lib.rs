@@ -464,8 +464,10 @@ impl Coordinator {
     /// Asks every node for the status of its garbage collection. Leaves out nodes that do not answer or run an older release.
     pub async fn garbage_statuses(&self) -> Vec<(NodeId, GarbageStatusReply)> {
         let replies = self.ask_all_nodes(&GarbageStatusRequest {}).await;
-        let answered = replies.into_iter().map(|it| Some((it.0, it.1.ok()?)));
-        answered.flatten().collect()
+        replies
+            .into_iter()
+            .filter_map(|(node, reply)| Some((node, reply.ok()?)))
+            .collect()
     }
 
     async fn call<C: Call>(

@@ -50,7 +50,9 @@ impl FeedSurvey {
         let times = places
             .iter()
             .map(|(_, place)| self.clear_before_ms(bucket.id, place));
-        Some(times.min()??.min(self.began_ms).saturating_sub(SKEW_MS))
+        // `None` sorts first, so one shard without a majority makes the result `None`.
+        let earliest_ms = times.min().flatten()?;
+        Some(earliest_ms.min(self.began_ms).saturating_sub(SKEW_MS))
     }
 
     /// Returns the buckets that may have an unpublished event from before `before_ms`, each with the disks that report one.

@@ -136,10 +136,10 @@ impl Coordinator {
             return Err(WriteError::Conflict);
         };
         let _busy = self.inner.load.enter();
-        let mut round = Round::begin(self, bucket, row, operation, deadline)?;
+        let mut proposal = Proposal::begin(self, bucket, row, operation, deadline)?;
 
         let outcome = loop {
-            let mut failure = match round.attempt(decide).await {
+            let mut failure = match proposal.attempt(decide).await {
                 Ok(done) => break done,
                 Err(failure) => failure,
             };
@@ -150,12 +150,12 @@ impl Coordinator {
                 .is_some_and(|it| it.reason == Reason::Generation);
             if let Some(follower) = follower.filter(|_| is_stale)
                 && let Some(later) = follower.follow().await
-                && later.generation > round.bucket.generation
+                && later.generation > proposal.bucket.generation
             {
-                (round.bucket, failure.why) = (later, None);
-                round.budget.note_answers();
+                (proposal.bucket, failure.why) = (later, None);
+                proposal.budget.note_answers();
             }
-            if let Some(error) = round.after(failure).await {
+            if let Some(error) = proposal.handle_failure(failure).await {
                 break Err(error);
             }
         };
@@ -201,7 +201,7 @@ fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S
 }
 
 /// The state of one operation on one register, across all its attempts. Each attempt runs Prepare and Accept at a new ballot.
-struct Round<'a, S> {
+struct Proposal<'a, S> {
     coordinator: &'a Coordinator,
     bucket: BucketRef,
     row: &'a RowKey,
@@ -250,7 +250,7 @@ struct PromisedValue {
     holders: Vec<Replica>,
 }
 
-impl<'a, S: RegisterState> Round<'a, S> {
+impl<'a, S: RegisterState> Proposal<'a, S> {
     fn begin(
         coordinator: &'a Coordinator,
         bucket: BucketRef,
@@ -325,7 +325,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
         &mut self,
         decide: &mut Decide<'_, S>,
     ) -> Result<Result<Proposed<S, ()>, WriteError>, AttemptError> {
-        self.note_sent();
+        self.remember_sent_value();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
         self.proposer.start_in(self.place.rule.clone(), ballot);
@@ -343,7 +343,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
                 return Err(failure);
             }
         }
-        self.hear_of_lower_floors().await;
+        self.await_lower_floor().await;
         self.read_clocks(&reached).await?;
 
         // Decide and Accept. The loop repeats if late promises change what is known about the current value.
@@ -365,7 +365,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
             if !rows.is_empty() {
                 match self.write_rows_first(rows).await {
                     RowsFirst::Done(next) => step = next,
-                    RowsFirst::JudgeAgain => continue,
+                    RowsFirst::DecideAgain => continue,
                     RowsFirst::Settle(next) => {
                         (self.pending, encoded) = (PendingOutcome::Nothing, None);
                         (settles_first, step) = (true, next);
@@ -378,7 +378,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
                 break step;
             };
             let encoded = match (value, encoded) {
-                (Value::New, Some(encoded)) => self.complete(encoded).await,
+                (Value::New, Some(encoded)) => self.encode_new_value(encoded).await,
                 _ => self.unchanged_value().await,
             };
             match encoded {

@@ -289,7 +289,7 @@ impl Coordinator {
         let round = RepairRound {
             agreed: ballot,
             highest: replies.rows.iter().map(|row| row.accepted).max(),
-            unanswered: answers.drop_reserve(),
+            unanswered: answers.drop_spares(),
             reader: replies.reader,
             answers,
         };
@@ -346,7 +346,7 @@ impl Coordinator {
         let began = Instant::now();
         let body_due = began + self.inner.body_latency.patience();
         if senders.choice != BodyFrom::Nobody {
-            answers.postpone_reserve(body_due);
+            answers.postpone_spares(body_due);
         }
         answers.wait_for_first_calls().await;
 

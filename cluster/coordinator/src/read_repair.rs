@@ -81,9 +81,9 @@ impl RepairRound {
             self.take_in(answer);
         }
         let behind = self.reader.behind(self.agreed);
-        let is_one = self.highest <= Some(self.agreed)
+        let all_agree = self.highest <= Some(self.agreed)
             && behind.iter().all(|replica| newcomers.contains(replica));
-        self.unanswered == 0 && is_one
+        self.unanswered == 0 && all_agree
     }
 }
 
@@ -98,7 +98,7 @@ struct Survey {
 
 impl Survey {
     /// The ballot that a majority agrees on, if no replica holds a higher one.
-    fn is_settled_at(&self) -> Option<Ballot> {
+    fn settled_ballot(&self) -> Option<Ballot> {
         match self.reader.reading() {
             Reading::Agreed(agreed) if self.highest <= agreed => Some(agreed),
             _ => None,
@@ -176,7 +176,7 @@ impl Coordinator {
             };
             // If the highest ballot has changed, a newer write is in flight.
             let has_moved = before.is_some_and(|before| before.highest != now.highest);
-            if has_moved || now.newer_generation.is_some() || now.is_settled_at().is_some() {
+            if has_moved || now.newer_generation.is_some() || now.settled_ballot().is_some() {
                 return;
             }
             if let Err(error) = coordinator.rewrite(bucket, &row, true).await {
@@ -343,7 +343,7 @@ impl Coordinator {
             return RepairOutcome::Whole;
         };
         let is_still_behind =
-            survey.is_settled_at() == Some(agreed) && !survey.reader.behind(agreed).is_empty();
+            survey.settled_ballot() == Some(agreed) && !survey.reader.behind(agreed).is_empty();
         if is_still_behind
             && survey.newer_generation.is_none()
             && let Err(error) = self.rewrite_past(bucket, row, past).await

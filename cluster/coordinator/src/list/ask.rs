@@ -4,7 +4,7 @@
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
-use super::merge::{MergedPage, NodePage, bound_behind, merge};
+use super::merge::{MergedPage, NodePage, exclusive_bound, merge};
 use super::{EXAMINE_LIMIT, PageSize};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
@@ -190,7 +190,7 @@ impl Coordinator {
                     pages.push(NodePage {
                         replicas: claims.iter().map(|claim| (claim.shard, claim.to)).collect(),
                         entries,
-                        up_to: bound_behind(examined_to),
+                        up_to: exclusive_bound(examined_to),
                     });
                 }
                 Ok((ListReply::Refused { refusal, .. }, _)) => {

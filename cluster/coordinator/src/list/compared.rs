@@ -7,7 +7,7 @@ use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
 use super::ask::lacking;
 use super::merge::{
-    Candidate, Kind, MergedPage, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in,
+    Candidate, Kind, MergedPage, Name, NodePage, UpTo, compare_bounds, exclusive_bound, found_in,
     merge,
 };
 use super::plan::NodeRequest;
@@ -55,7 +55,7 @@ impl Coordinator {
                 ListReply::Page {
                     entries,
                     examined_to,
-                } => Some((entries, bound_behind(examined_to))),
+                } => Some((entries, exclusive_bound(examined_to))),
                 ListReply::Refused { shard, refusal } => {
                     self.note_refusal(asked, shard, &refusal);
                     None
@@ -96,7 +96,7 @@ impl Coordinator {
                     claims: asked.claims.clone(),
                     differing,
                     entries,
-                    up_to: bound_behind(examined_to),
+                    up_to: exclusive_bound(examined_to),
                 }),
                 CompareListReply::Refused { shard, refusal } => {
                     self.note_refusal(asked, shard, &refusal);
@@ -186,17 +186,17 @@ fn judged_by_shard(
     compared: Vec<ComparedShards>,
 ) -> (MergedPage, Vec<NodePage>) {
     let differing = compared.iter().flat_map(|it| &it.differing);
-    let open: BTreeSet<Shard> = differing.copied().collect();
-    if open.is_empty() {
+    let disputed: BTreeSet<Shard> = differing.copied().collect();
+    if disputed.is_empty() {
         let names = in_order(rows.into_iter().map(agreed_name).collect());
         return (MergedPage { names, up_to }, Vec::new());
     }
 
     // For the shards that differ, reconstruct the page that each disk would have sent.
-    let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
+    let (disputed_rows, agreed): (Vec<Row>, Vec<Row>) = rows
         .into_iter()
         .map(|entry| (shard_of(&entry, bucket), entry))
-        .partition(|(shard, _)| open.contains(shard));
+        .partition(|(shard, _)| disputed.contains(shard));
     let page_of = |claims: &[ShardClaim], entries, up_to| NodePage {
         replicas: claims.iter().map(|claim| (claim.shard, claim.to)).collect(),
         entries,
@@ -205,7 +205,7 @@ fn judged_by_shard(
     let mut pages = Vec::new();
     for asked in show {
         let is_its = |shard: &Shard| asked.claims.iter().any(|claim| claim.shard == *shard);
-        let its = open_rows.iter().filter(|(shard, _)| is_its(shard));
+        let its = disputed_rows.iter().filter(|(shard, _)| is_its(shard));
         let entries = its.map(|(_, entry)| entry.clone()).collect();
         pages.push(page_of(&asked.claims, entries, up_to.clone()));
     }
@@ -215,10 +215,10 @@ fn judged_by_shard(
             let mut claims = it.claims.iter();
             claims.any(|claim| claim.shard == *shard) && !it.differing.contains(shard)
         };
-        let same = open_rows.iter().filter(|(shard, _)| is_same(shard));
+        let same = disputed_rows.iter().filter(|(shard, _)| is_same(shard));
         let same = same.map(|(_, entry)| entry.clone());
         let sent = it.entries.into_iter();
-        let differing = sent.filter(|entry| open.contains(&shard_of(entry, bucket)));
+        let differing = sent.filter(|entry| disputed.contains(&shard_of(entry, bucket)));
         let entries = differing.chain(same).collect();
         pages.push(page_of(&it.claims, entries, it.up_to));
     }
@@ -333,10 +333,10 @@ mod tests {
     #[test]
     fn nothing_is_shown_behind_the_end_of_a_shorter_answer() {
         let keys: Vec<String> = (10..30).map(|n| format!("k{n}")).collect();
-        let open = shard("k10");
+        let disputed = shard("k10");
         let all = [Shard(0), Shard(1)];
         let rows = keys.iter().map(|key| row(key, true));
-        let mut short = compared(2, &all, &[open], vec![row("k10", true)]);
+        let mut short = compared(2, &all, &[disputed], vec![row("k10", true)]);
         short.up_to = Some(b"k20".to_vec());
         let shown = (rows.collect(), None);
         let asked = [asked(1, &all)];

@@ -217,7 +217,7 @@ fn position_at(bound: &[u8]) -> After {
 }
 
 /// Converts the position up to which a node has examined its rows into an exclusive bound.
-pub(super) fn bound_behind(examined_to: Option<After>) -> UpTo {
+pub(super) fn exclusive_bound(examined_to: Option<After>) -> UpTo {
     match examined_to {
         None => None,
         Some(After::Start) => Some(Vec::new()),
@@ -260,11 +260,11 @@ mod tests {
             After::Prefix("\u{7f}".to_owned()),
             After::Prefix("a/".to_owned()),
         ] {
-            let bound = bound_behind(Some(after.clone())).expect("a bound");
-            let again = bound_behind(Some(position_at(&bound)));
+            let bound = exclusive_bound(Some(after.clone())).expect("a bound");
+            let again = exclusive_bound(Some(position_at(&bound)));
             assert_eq!(again, Some(bound), "{after:?}");
         }
-        assert_eq!(bound_behind(None), None);
+        assert_eq!(exclusive_bound(None), None);
     }
 
     #[test]
@@ -292,7 +292,7 @@ mod tests {
         };
         let mut pages = [
             page(None, "z"),
-            page(bound_behind(Some(After::Key("m".to_owned()))), "m"),
+            page(exclusive_bound(Some(After::Key("m".to_owned()))), "m"),
         ];
         let merged = merge(&mut pages, &query, bucket);
         let names: Vec<_> = merged.names.iter().map(|((name, _), _)| name).collect();

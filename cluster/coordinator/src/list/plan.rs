@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub(super) struct NodeRequest {
     pub(super) node: NodeId,
     /// Whether to use this disk only as a last resort, because it is slow, or has recently failed to answer or to list.
-    pub(super) is_last: bool,
+    pub(super) is_last_resort: bool,
     pub(super) claims: Vec<ShardClaim>,
 }
 
@@ -41,11 +41,11 @@ impl Coordinator {
             .map(|((node, disk), mut claims)| {
                 claims.retain(|claim| !is_spared(&rules, claim));
                 let mut all = claims.iter();
-                let is_last = health.is_unlisted(disk)
+                let is_last_resort = health.is_unlisted(disk)
                     || all.any(|claim| health.is_asked_last(claim.to, node));
                 NodeRequest {
                     node,
-                    is_last,
+                    is_last_resort,
                     claims,
                 }
             })
@@ -70,7 +70,7 @@ fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     for disk in disks {
         let same = nodes
             .iter_mut()
-            .find(|it| it.node == disk.node && !it.is_last && !disk.is_last);
+            .find(|it| it.node == disk.node && !it.is_last_resort && !disk.is_last_resort);
         match same {
             Some(node) => node.claims.extend(disk.claims),
             None => nodes.push(disk),
@@ -140,7 +140,7 @@ fn choose(
 
         let best = offers
             .iter()
-            .min_by_key(|it| (it.is_last, Reverse(shard_count(it))));
+            .min_by_key(|it| (it.is_last_resort, Reverse(shard_count(it))));
         let Some(mut request) = best.cloned() else {
             return chosen;
         };
@@ -174,7 +174,7 @@ pub(super) mod tests {
         };
         NodeRequest {
             node: NodeId([disk; 16]),
-            is_last: false,
+            is_last_resort: false,
             claims: shards.iter().map(claim).collect(),
         }
     }
@@ -232,7 +232,7 @@ pub(super) mod tests {
             asked(4, &[b]),
             asked(5, &[b]),
         ];
-        disks[0].is_last = true;
+        disks[0].is_last_resort = true;
         let planned = plan(&rules, &disks);
         assert_eq!(
             planned.as_ref().map(numbers),
@@ -252,7 +252,7 @@ pub(super) mod tests {
         let rules = [(a, &rule_a), (b, &rule_b)].into();
         let disks = (1..=6).map(|disk| NodeRequest {
             node: NodeId([9; 16]),
-            is_last: disk == 4,
+            is_last_resort: disk == 4,
             ..asked(disk, &[if disk <= 3 { a } else { b }])
         });
         let planned = plan(&rules, &by_node(disks.collect())).expect("majorities");

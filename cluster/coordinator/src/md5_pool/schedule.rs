@@ -109,15 +109,20 @@ impl Schedule {
         let is_needed = !self.is_thread_starting
             && self.threads < self.threads_max()
             && self.is_worth_hashing(WAKE_BYTES.min(self.backlog_max() / 4));
-        self.threads += usize::from(is_needed);
-        self.is_thread_starting |= is_needed;
+        if is_needed {
+            self.threads += 1;
+            self.is_thread_starting = true;
+        }
         is_needed
     }
 
     /// Takes back the batch that a thread has hashed, and refills `batch` with the next. A new thread passes an empty batch.
     /// Returns the wakers of the uploads that can continue.
     pub(super) fn exchange(&mut self, batch: &mut Vec<Lane>) -> Vec<Waker> {
-        self.is_thread_starting &= !batch.is_empty();
+        if batch.is_empty() {
+            self.is_thread_starting = false;
+        }
+
         // Wake an upload only once a quarter of its backlog is free. Waking it after each batch would cost more than the hashing.
         let wake_below = self.backlog_max() - self.backlog_max() / 4;
         let mut woken = Vec::new();
@@ -132,10 +137,13 @@ impl Schedule {
                 woken.extend(stream.waiting.take());
             }
         }
+
         if self.threads <= self.threads_max() && self.is_worth_hashing(0) {
             self.fill(batch);
         }
-        self.threads -= usize::from(batch.is_empty());
+        if batch.is_empty() {
+            self.threads -= 1;
+        }
         woken
     }
 

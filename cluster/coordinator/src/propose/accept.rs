@@ -1,7 +1,7 @@
 //! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
 
 use super::outcome::{Reachability, is_full};
-use super::{EncodedValue, Round, STRAGGLER};
+use super::{EncodedValue, Proposal, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
 use ringfort_ring::register::acceptor::{Claim, Reason};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::time::{Instant, timeout_at};
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Whether the new value must be let into the reserved space of full disks: it adds no data, but is so large that a full disk
     /// would refuse it as a normal write.
     ///

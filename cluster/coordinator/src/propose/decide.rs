@@ -1,6 +1,6 @@
 //! Asks the operation what to do with the value that the promises showed, and checks the value that it wants to write.
 
-use super::{Decide, PendingOutcome, PromisedValue, Round};
+use super::{Decide, PendingOutcome, PromisedValue, Proposal};
 use crate::{Change, InlineBody, RegisterState, Seen, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
@@ -27,7 +27,7 @@ impl<S: RegisterState> CurrentValue<S> {
     }
 }
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Decides what to do with the value that the promises reported. Returns the proposer's next step, and the new state and
     /// inline body if there is a value to write.
     pub(super) fn decide(&mut self, decide: &mut Decide<'_, S>) -> Result<Decided<S>, WriteError> {

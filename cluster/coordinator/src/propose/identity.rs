@@ -2,7 +2,7 @@
 //! by a majority), or repair replicas that lack it.
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
-use super::Round;
+use super::Proposal;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
@@ -93,10 +93,11 @@ impl Coordinator {
             return Err(WriteError::Conflict);
         };
 
-        let mut round: Round<'_, S> = Round::begin(self, bucket, row, &operation, deadline)?;
-        round.identity = Some(decision);
-        round.bound = bound;
-        round.past = self.environment().learn(&Failed {
+        let mut proposal: Proposal<'_, S> =
+            Proposal::begin(self, bucket, row, &operation, deadline)?;
+        proposal.identity = Some(decision);
+        proposal.bound = bound;
+        proposal.past = self.environment().learn(&Failed {
             past,
             asked: Some(past),
             why: None,
@@ -104,11 +105,11 @@ impl Coordinator {
 
         loop {
             let mut never = |_: Seen<'_, S>| Change::Refuse(());
-            match round.attempt(&mut never).await {
+            match proposal.attempt(&mut never).await {
                 // The last attempt's Accept carried the value that its promises showed.
-                Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
+                Ok(done) => return done.map(|_| proposal.shown.and_then(|shown| shown.state)),
                 Err(failure) => {
-                    if let Some(error) = round.after(failure).await {
+                    if let Some(error) = proposal.handle_failure(failure).await {
                         return Err(error);
                     }
                 }
@@ -117,7 +118,7 @@ impl Coordinator {
     }
 }
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Tries to skip a value whose inline body cannot be fetched, for example because its only copy is corrupt. Such a value
     /// cannot be written again, so it would keep the row from ever being settled.
     ///
@@ -127,7 +128,7 @@ impl<S: RegisterState> Round<'_, S> {
         if self.identity.is_none() {
             return false;
         }
-        self.hear_late(|_| false).await;
+        self.await_late_promises(|_| false).await;
         let replicas = usize::from(self.place.view.layout.replicas);
         let is_passed = self.proposer.pass_over(replicas);
         if is_passed {

@@ -4,7 +4,7 @@
 //! read, however busy the key is. The rows are valid for one attempt only.
 
 use super::decide::Decided;
-use super::{Decide, Round};
+use super::{Decide, Proposal};
 use crate::rounds::Rounds;
 use crate::{BucketRef, Coordinator, FoundRow, ReadError, RegisterState, RowRead, WriteError};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ pub(super) struct Lookups {
     pub(super) body: Option<Bytes>,
 }
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Calls `decide` until it has all the rows that it needs.
     pub(super) async fn decide_with_rows(
         &mut self,

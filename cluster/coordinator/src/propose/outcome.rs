@@ -1,7 +1,7 @@
 //! How an attempt of a proposal ended: an answer, an error, or another attempt after a wait.
 
 use super::super::{Proposed, RegisterState, WriteError};
-use super::{PendingOutcome, Round};
+use super::{PendingOutcome, Proposal};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::{Clock, Timestamp};
@@ -44,9 +44,9 @@ impl AttemptError {
     }
 }
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Records what the attempt that just failed may have written.
-    pub(super) fn note_sent(&mut self) {
+    pub(super) fn remember_sent_value(&mut self) {
         let pending = std::mem::replace(&mut self.pending, PendingOutcome::Nothing);
         if let PendingOutcome::Write { state, replaced } = pending {
             if self.sent.len() == SENT_MAX {
@@ -111,26 +111,26 @@ impl<S: RegisterState> Round<'_, S> {
     }
 
     /// Handles a failed attempt: returns an error, or waits and returns `None` for another attempt.
-    pub(super) async fn after(&mut self, failure: AttemptError) -> Option<WriteError> {
+    pub(super) async fn handle_failure(&mut self, failure: AttemptError) -> Option<WriteError> {
         self.retries += 1;
         let past = self.coordinator.environment().learn(&Failed {
             past: failure.past,
             asked: failure.asked,
             why: failure.why.map(|why| why.reason),
         });
-        let begins_to_follow = self.past.is_zero() && !past.is_zero();
+        let must_jump_ahead = self.past.is_zero() && !past.is_zero();
         self.past = self.past.max(past);
 
         // Once an Accept of the new value has been sent, the write may have been applied, so errors are no longer definite.
-        let has_left = self.proposer.first_accept().is_some();
-        if has_left {
+        let has_sent_accept = self.proposer.first_accept().is_some();
+        if has_sent_accept {
             // Later attempts must use ballots above every Accept that was sent, even if the clock goes back meanwhile.
             self.past = self.past.max(self.proposer.ballot());
         }
 
         if let Some(refusal) = failure.why {
             match refusal.reason {
-                Reason::Generation if has_left => {
+                Reason::Generation if has_sent_accept => {
                     return Some(WriteError::OutcomeUnknown(
                         Obstacle::Other("the bucket has changed").record(),
                     ));
@@ -138,7 +138,7 @@ impl<S: RegisterState> Round<'_, S> {
                 Reason::Generation => return Some(WriteError::BucketChanged),
                 Reason::Bound => {
                     self.coordinator.note_bound(refusal.bound);
-                    return Some(if has_left {
+                    return Some(if has_sent_accept {
                         WriteError::OutcomeUnknown(
                             Obstacle::Other("the operation took too long").record(),
                         )
@@ -162,21 +162,21 @@ impl<S: RegisterState> Round<'_, S> {
             // Retrying frees no space, so give up. If an Accept was sent, the next reader or repair may still complete the write,
             // unless it was the only Accept and every member refused it.
             let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
-            return Some(if has_left && !is_definite {
+            return Some(if has_sent_accept && !is_definite {
                 WriteError::OutcomeUnknown(Obstacle::DisksFull.record())
             } else {
                 WriteError::Full
             });
         }
 
-        if begins_to_follow {
+        if must_jump_ahead {
             // The replicas demand a ballot far ahead of our clock. No other writer is in the way, so retry at once.
             return None;
         }
 
         // A value remembers only its last few operations. So a write that may have been applied must learn its outcome quickly,
         // before competing writes push out its record.
-        let is_urgent = has_left && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
+        let is_urgent = has_sent_accept && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
         let wait = match is_urgent {
             true => Duration::ZERO,
             false => self.backoff(failure.why),

@@ -1,7 +1,7 @@
 //! The first phase of an attempt: collects promises, and withdraws if no Accept follows.
 
 use super::outcome::Reachability;
-use super::{Round, STRAGGLER};
+use super::{Proposal, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use ringfort_wire::message::{PrepareBoundRequest, PrepareReply, PrepareRequest, 
 use ringfort_wire::transport::Lane;
 use tokio::time::{Instant, timeout_at};
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Sends the Prepare, and feeds the answers to the proposer until it knows the next step.
     pub(super) async fn prepare(&mut self, reached: &mut Reachability) -> Step {
         let claim = self.claim(self.identity.is_none());
@@ -75,14 +75,10 @@ impl<S: RegisterState> Round<'_, S> {
                 }
             };
 
-            if step == Step::Decide && self.identity.is_some() {
-                self.late = Some(answers);
-                return step;
-            }
-            if step == Step::Decide && !self.full.is_empty() {
-                self.hear_of_full_disks(&mut answers).await;
-            }
             if step == Step::Decide {
+                if self.identity.is_none() && !self.full.is_empty() {
+                    self.await_full_disk_reports(&mut answers).await;
+                }
                 self.late = Some(answers);
                 return step;
             }
@@ -94,7 +90,7 @@ impl<S: RegisterState> Round<'_, S> {
 
     /// Waits briefly for the remaining promises, after one has reported a full disk. If too few disks have room, the write can
     /// then be refused before its Accept is sent, when it is still certain that nothing was written.
-    async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
+    async fn await_full_disk_reports(&mut self, answers: &mut Answers<PrepareReply>) {
         let deadline = Instant::now() + STRAGGLER;
         while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
             if let Ok((reply, _)) = reply {
@@ -143,13 +139,13 @@ impl<S: RegisterState> Round<'_, S> {
     /// An empty register proves that the Accept had no effect only if some replica's floor is below the Accept's ballot. (A
     /// replica may have dropped tombstones up to its floor.) Members that have just joined start with a high floor, so the proof
     /// may have to come from an older member.
-    pub(super) async fn hear_of_lower_floors(&mut self) {
+    pub(super) async fn await_lower_floor(&mut self) {
         let Some(first) = self.proposer.first_accept() else {
             return;
         };
         let is_enough = |view: View<'_, Bytes>| view.state.is_some() || view.floor < first;
         if !self.proposer.view().is_some_and(is_enough) {
-            self.hear_late(is_enough).await;
+            self.await_late_promises(is_enough).await;
         }
     }
 

@@ -4,7 +4,7 @@
 //! by a failed attempt are harmless, because the key's value alone decides which rows count.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
-use super::{EncodedValue, Round, STRAGGLER};
+use super::{EncodedValue, Proposal, STRAGGLER};
 use bytes::Bytes;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::{Claim, Refusal};
@@ -17,18 +17,18 @@ pub(super) enum RowsFirst {
     /// Continue with this step: the Accept if every row is on a majority, and a retry otherwise.
     Done(Step),
     /// More promises have arrived: decide again.
-    JudgeAgain,
+    DecideAgain,
     /// The value that the rows derive from is not known to be chosen, so no row was written. This step gets that value chosen,
     /// and ends the attempt.
     Settle(Step),
 }
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Writes the rows, so that the new value can be proposed.
     pub(super) async fn write_rows_first(&mut self, rows: Vec<RowWrite>) -> RowsFirst {
         if !self.proposer.view().is_some_and(|view| view.is_settled) {
-            if self.hear_late(|view| view.is_settled).await {
-                return RowsFirst::JudgeAgain;
+            if self.await_late_promises(|view| view.is_settled).await {
+                return RowsFirst::DecideAgain;
             }
             return RowsFirst::Settle(self.proposer.decide(Decision::Settle, self.since));
         }
@@ -42,7 +42,10 @@ impl<S: RegisterState> Round<'_, S> {
 
     /// Waits briefly for the promises that arrive after the majority's, until `is_enough` returns `true`. Returns whether any
     /// arrived.
-    pub(super) async fn hear_late(&mut self, is_enough: impl Fn(View<'_, Bytes>) -> bool) -> bool {
+    pub(super) async fn await_late_promises(
+        &mut self,
+        is_enough: impl Fn(View<'_, Bytes>) -> bool,
+    ) -> bool {
         let Some(mut late) = self.late.take() else {
             return false;
         };
@@ -99,6 +102,6 @@ impl<S: RegisterState> Round<'_, S> {
     pub(super) async fn kept_body(&self) -> Option<Bytes> {
         let state = self.shown.as_ref()?.state.as_ref()?;
         let state = S::decode_state(state).ok()?;
-        self.body_of_view(state.inline_len()).await
+        self.fetch_current_body(state.inline_len()).await
     }
 }

@@ -1,20 +1,23 @@
 //! Encodes the value of an Accept. Promises carry no inline body, so a value that keeps its body must fetch it from a replica.
 
-use super::{EncodedValue, Round};
+use super::{EncodedValue, Proposal};
 use crate::{InlineBody, RegisterState};
 use bytes::Bytes;
 use ringfort_ring::register::operations::RecentOperations;
 use tokio::time::timeout_at;
 
-impl<S: RegisterState> Round<'_, S> {
+impl<S: RegisterState> Proposal<'_, S> {
     /// Encodes the new state together with its inline body. Returns `None` if it keeps the old body, and that cannot be fetched.
-    pub(super) async fn complete(&self, (state, body): (S, InlineBody)) -> Option<EncodedValue> {
+    pub(super) async fn encode_new_value(
+        &self,
+        (state, body): (S, InlineBody),
+    ) -> Option<EncodedValue> {
         let body = match body {
             InlineBody::None => Bytes::new(),
             InlineBody::New(body) => body,
             InlineBody::Keep => {
                 // `decide` checked that the kept body has the new value's length. The empty register has no body.
-                self.body_of_view(state.inline_len()).await?
+                self.fetch_current_body(state.inline_len()).await?
             }
         };
         Some(EncodedValue {
@@ -36,12 +39,12 @@ impl<S: RegisterState> Round<'_, S> {
             });
         };
         let state = S::decode_state(&bytes).ok()?;
-        let body = self.body_of_view(state.inline_len()).await?;
+        let body = self.fetch_current_body(state.inline_len()).await?;
         Some(EncodedValue { state: bytes, body })
     }
 
     /// Fetches the current value's inline body, of `len` bytes, from a replica whose promise reported that value.
-    pub(super) async fn body_of_view(&self, len: u64) -> Option<Bytes> {
+    pub(super) async fn fetch_current_body(&self, len: u64) -> Option<Bytes> {
         if len == 0 {
             return Some(Bytes::new());
         }

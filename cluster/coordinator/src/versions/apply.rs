@@ -312,7 +312,8 @@ impl Coordinator {
 /// attempt keeps losing to writers on other gateways.
 fn removals_max(may_override: bool, attempts: usize) -> usize {
     if may_override {
-        (REMOVALS_MAX >> (attempts / 2).min(8)).max(1)
+        let halvings = (attempts / 2).min(8);
+        (REMOVALS_MAX >> halvings).max(1)
     } else {
         1
     }
