@@ -121,7 +121,7 @@ impl Coordinator {
                     hold_ms,
                     bodies: batch.to_vec(),
                 };
-                self.start_call(node, Lane::Metadata, (request, Bytes::new()), move |reply| {
+                self.start_call(node, Lane::Metadata, request, Bytes::new(), move |reply| {
                     if let Err(error) = reply {
                         tracing::debug!(%node, %error, "cannot tell a node of the running downloads");
                     }

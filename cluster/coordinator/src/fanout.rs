@@ -172,7 +172,7 @@ pub(super) enum Distance {
 }
 
 impl Coordinator {
-    pub(super) fn distance(&self, place: &Place, (replica, node): (Replica, NodeId)) -> Distance {
+    pub(super) fn distance(&self, place: &Place, replica: Replica, node: NodeId) -> Distance {
         if self.inner.health.is_asked_last(replica, node) {
             Distance::SlowOrSilent
         } else if self.inner.transport.is_local(node) {
@@ -201,11 +201,11 @@ impl Coordinator {
             recipients.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
         }
 
-        recipients.sort_by_key(|recipient| {
-            let distance = self.distance(place, *recipient);
+        recipients.sort_by_key(|&(replica, node)| {
+            let distance = self.distance(place, replica, node);
             (
                 distance == Distance::SlowOrSilent,
-                self.inner.health.is_late(recipient.0.disk),
+                self.inner.health.is_late(replica.disk),
                 distance,
             )
         });
@@ -215,7 +215,8 @@ impl Coordinator {
     /// Sends a request without a payload to the first `count` recipients. The others are spares, which are asked only if needed.
     pub(super) fn fan_out_first<C: Call>(
         &self,
-        (recipients, count): (Vec<(Replica, NodeId)>, usize),
+        recipients: Vec<(Replica, NodeId)>,
+        count: usize,
         request: impl Fn(Replica) -> C + Send + Sync + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -302,7 +303,8 @@ impl Coordinator {
                 // The receiver may be gone once a majority has answered.
                 let _ = answers.send(Box::new((replica, reply)));
             };
-            transfers.extend(self.start_call(node, lane, request(replica), done));
+            let (message, payload) = request(replica);
+            transfers.extend(self.start_call(node, lane, message, payload, done));
         }
         transfers
     }

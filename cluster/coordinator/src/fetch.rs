@@ -268,15 +268,15 @@ impl Coordinator {
             })
         };
         let mut recipients = place.recipients();
-        recipients.sort_by_cached_key(|recipient| {
+        recipients.sort_by_cached_key(|&(replica, node)| {
             (
-                !should_have(&recipient.0),
-                self.distance(place, *recipient),
-                read_rank(chunk.id.0, recipient.0.disk),
+                !should_have(&replica),
+                self.distance(place, replica, node),
+                read_rank(chunk.id.0, replica.disk),
             )
         });
 
-        let ask = |recipient| self.fetch_from(place, recipient, read, &without);
+        let ask = |(replica, node)| self.fetch_from(place, replica, node, read, &without);
         let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
         let hedge = &self.inner.flows.of(chunk).hedge;
         let parts = hedge.first_of(recipients, ask, is_congested).await?;
@@ -301,7 +301,8 @@ impl Coordinator {
     async fn fetch_from(
         &self,
         place: &Place,
-        (to, node): (Replica, NodeId),
+        to: Replica,
+        node: NodeId,
         read: &ChunkRead,
         without: &Mutex<Vec<Replica>>,
     ) -> Result<Vec<Bytes>, FetchFailure> {
@@ -317,7 +318,7 @@ impl Coordinator {
             return Ok(parts);
         }
         warn!(chunk = %id, %node, "a replica sent a chunk with the wrong digest");
-        self.request_verification((to, node), id);
+        self.request_verification(to, node, id);
         Err(FetchFailure {
             cause: Cause::Damaged,
             why: format!("{node}: wrong digest"),
@@ -357,7 +358,7 @@ impl Coordinator {
         let (cause, what) = match reply {
             Ok((FetchChunkReply::Found, data)) if data.len() == range.len() => return Ok(data),
             Ok((FetchChunkReply::Found, _)) => {
-                self.request_verification((to, node), id);
+                self.request_verification(to, node, id);
                 (Cause::Damaged, "wrong length".to_owned())
             }
             Ok((FetchChunkReply::Missing, _)) => (Cause::Missing, "missing".to_owned()),
@@ -390,15 +391,23 @@ impl Coordinator {
     }
 
     /// Tells a replica to check its copy. If the request gets lost, the next read or scrub finds the damage again.
-    fn request_verification(&self, (to, node): (Replica, NodeId), id: ChunkId) {
+    fn request_verification(&self, to: Replica, node: NodeId, id: ChunkId) {
         if !self.may_seal() {
             return;
         }
-        let request = (VerifyChunkRequest { to, id }, Bytes::new());
-        self.start_call(node, Lane::Repair, request, move |reply| match reply {
-            Ok((reply, _)) if reply.is_damaged => {}
-            Ok(_) => warn!(chunk = %id, %node, "the replica finds no damage: check the network"),
-            Err(error) => warn!(chunk = %id, %node, %error, "cannot have a chunk verified"),
-        });
+        let request = VerifyChunkRequest { to, id };
+        self.start_call(
+            node,
+            Lane::Repair,
+            request,
+            Bytes::new(),
+            move |reply| match reply {
+                Ok((reply, _)) if reply.is_damaged => {}
+                Ok(_) => {
+                    warn!(chunk = %id, %node, "the replica finds no damage: check the network")
+                }
+                Err(error) => warn!(chunk = %id, %node, %error, "cannot have a chunk verified"),
+            },
+        );
     }
 }

@@ -68,7 +68,7 @@ impl Coordinator {
         let mut after = first.map(|key| RowKey::object(bucket.id, key));
         while let Some(from) = after {
             let members = place.recipients().into_iter();
-            let pages = members.map(|member| self.scan(place, member, leaves, &from));
+            let pages = members.map(|(to, node)| self.scan(place, to, node, leaves, &from));
             let (undecided, next) = compare(&place.rule, &from, try_join_all(pages).await?);
             for (row, highest) in undecided {
                 self.decide_above(bucket, place, &row, highest).await?;
@@ -95,7 +95,8 @@ impl Coordinator {
     async fn scan(
         &self,
         place: &Place,
-        (to, node): (Replica, NodeId),
+        to: Replica,
+        node: NodeId,
         leaves: u32,
         after: &RowKey,
     ) -> Result<(Replica, ScanRowsReply), ReadError> {

@@ -494,7 +494,8 @@ impl Coordinator {
         &self,
         node: NodeId,
         lane: Lane,
-        (request, payload): (C, Bytes),
+        request: C,
+        payload: Bytes,
         done: impl FnOnce(Result<(C::Reply, Bytes), CallError>) + Send + 'static,
     ) -> Option<AbortHandle> {
         let coordinator = self.clone();

@@ -46,6 +46,13 @@ const EXAMINE_LIMIT: u32 = 20_000;
 /// How many rows of a page are settled or read at once.
 const READS_AT_ONCE: usize = 16;
 
+/// The bucket that a listing reads, and the time by which it should return a page.
+#[derive(Clone, Copy)]
+struct ListScope {
+    bucket: BucketRef,
+    deadline: Instant,
+}
+
 impl Coordinator {
     /// Lists a bucket: at most `query.limit` entries after `query.after`.
     ///
@@ -99,9 +106,10 @@ impl Coordinator {
             }
 
             // The remaining names may need reads, which run concurrently.
+            let scope = ListScope { bucket, deadline };
             let judged = stream::iter(names)
                 .map(|((name, _), candidate)| {
-                    self.judge((bucket, deadline), query, &pages, &view, name, candidate)
+                    self.judge(scope, query, &pages, &view, name, candidate)
                 })
                 .buffered(READS_AT_ONCE);
             tokio::pin!(judged);
@@ -142,7 +150,7 @@ impl Coordinator {
     /// Resolves one name of a merged page into an entry, as consistently as a GET. Returns `None` if there is nothing to show.
     fn judge<'a>(
         &'a self,
-        (bucket, deadline): (BucketRef, Instant),
+        scope: ListScope,
         query: &'a ListQuery,
         pages: &Arc<Vec<NodePage>>,
         view: &Arc<ClusterView>,
@@ -154,12 +162,12 @@ impl Coordinator {
             match candidate {
                 Candidate::Agreed(_) | Candidate::Live => Ok(known(query, name, candidate)),
                 Candidate::Row(rows) => {
-                    self.judge_row(bucket, query, &pages, &view, name, rows)
+                    self.judge_row(scope.bucket, query, &pages, &view, name, rows)
                         .await
                 }
                 Candidate::Prefix(witnesses) => {
                     let is_live = self
-                        .judge_prefix((bucket, deadline), query, &pages, &view, &name, witnesses)
+                        .judge_prefix(scope, query, &pages, &view, &name, witnesses)
                         .await?;
                     Ok(is_live.then_some(Listed::Prefix(name)))
                 }
@@ -193,13 +201,14 @@ impl Coordinator {
     /// Returns whether a common prefix has a live key under it. `witnesses` are the keys that replicas have offered as proof.
     async fn judge_prefix(
         &self,
-        (bucket, deadline): (BucketRef, Instant),
+        scope: ListScope,
         query: &ListQuery,
         pages: &[NodePage],
         view: &Arc<ClusterView>,
         prefix: &str,
         witnesses: Vec<(ObjectKey, Ballot, usize)>,
     ) -> Result<bool, ReadError> {
+        let ListScope { bucket, deadline } = scope;
         let distinct: BTreeMap<&ObjectKey, Ballot> = witnesses
             .iter()
             .map(|(key, ballot, _)| (key, *ballot))

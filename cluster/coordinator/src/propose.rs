@@ -82,7 +82,7 @@ impl Coordinator {
         R: Send,
         F: FnMut(Seen<'_, S>) -> Change<S, R> + Send,
     {
-        self.propose_following((bucket, None), row, operation, decide)
+        self.propose_following(bucket, None, row, operation, decide)
             .await
     }
 
@@ -93,7 +93,8 @@ impl Coordinator {
     /// As [`Coordinator::propose`].
     pub async fn propose_following<S, R, F>(
         &self,
-        (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
+        bucket: BucketRef,
+        follower: Option<&dyn BucketFollower>,
         row: &RowKey,
         operation: &OperationContext,
         mut decide: F,
@@ -106,7 +107,7 @@ impl Coordinator {
         let mut refusal = None;
         let mut decide = |seen: Seen<'_, S>| move_refusal(decide(seen), &mut refusal);
         Ok(
-            match S::run_proposal(self, (bucket, follower), row, operation, &mut decide).await? {
+            match S::run_proposal(self, bucket, follower, row, operation, &mut decide).await? {
                 Proposed::Written {
                     ballot,
                     state,
@@ -127,7 +128,8 @@ impl Coordinator {
     /// Waits for this process's earlier writes to the row, and then runs attempts until there is an outcome or an error.
     pub(crate) async fn run_attempts<S: RegisterState>(
         &self,
-        (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
+        bucket: BucketRef,
+        follower: Option<&dyn BucketFollower>,
         row: &RowKey,
         operation: &OperationContext,
         decide: &mut Decide<'_, S>,
@@ -349,7 +351,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         // Decide and Accept. The loop repeats if late promises change what is known about the current value.
         let mut settles_first = false;
         let step = loop {
-            let (mut step, mut encoded) = match self.decide_with_rows(decide).await {
+            let (mut step, mut new_value) = match self.decide_with_rows(decide).await {
                 Ok(decided) => decided,
                 Err(error) => {
                     self.withdraw();
@@ -367,7 +369,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                     RowsFirst::Done(next) => step = next,
                     RowsFirst::DecideAgain => continue,
                     RowsFirst::Settle(next) => {
-                        (self.pending, encoded) = (PendingOutcome::Nothing, None);
+                        (self.pending, new_value) = (PendingOutcome::Nothing, None);
                         (settles_first, step) = (true, next);
                     }
                 }
@@ -377,8 +379,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                 self.withdraw();
                 break step;
             };
-            let encoded = match (value, encoded) {
-                (Value::New, Some(encoded)) => self.encode_new_value(encoded).await,
+            let encoded = match (value, new_value) {
+                (Value::New, Some((state, body))) => self.encode_new_value(state, body).await,
                 _ => self.unchanged_value().await,
             };
             match encoded {

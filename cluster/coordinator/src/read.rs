@@ -312,7 +312,7 @@ impl Coordinator {
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
         let asked = recipients[..count].iter().cycle().skip(start).take(count);
         let nearest = asked
-            .min_by_key(|recipient| self.distance(place, **recipient))
+            .min_by_key(|(replica, node)| self.distance(place, *replica, *node))
             .map(|(replica, _)| *replica);
         let senders = BodySenders {
             choice: body_from,
@@ -320,7 +320,7 @@ impl Coordinator {
         };
 
         let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
-        let answers = self.fan_out_first((recipients, count), move |to| ReadRequest {
+        let answers = self.fan_out_first(recipients, count, move |to| ReadRequest {
             to,
             partition,
             epoch,
@@ -431,8 +431,8 @@ impl Coordinator {
                     if damaged.is_some() {
                         self.rewrite_later(bucket, row);
                     }
-                    let wanted = (agreed.ballot, len);
-                    let fetch = self.fetch_inline(bucket, row, place, wanted, &agreed.holders);
+                    let fetch =
+                        self.fetch_inline(bucket, row, place, agreed.ballot, len, &agreed.holders);
                     match Box::pin(fetch).await {
                         Some(found) => body = found,
                         None => {
@@ -461,14 +461,15 @@ impl Coordinator {
         bucket: BucketRef,
         row: &RowKey,
         place: &Place,
-        (ballot, len): (Ballot, u64),
+        ballot: Ballot,
+        len: u64,
         holders: &[Replica],
     ) -> Option<Bytes> {
         let mut holders: Vec<_> = holders
             .iter()
             .filter_map(|holder| Some((*holder, place.view.node(*holder)?)))
             .collect();
-        holders.sort_by_key(|holder| self.distance(place, *holder));
+        holders.sort_by_key(|&(replica, node)| self.distance(place, replica, node));
 
         let ask = |(to, node): (Replica, NodeId)| async move {
             let request = place.read_request(to, bucket, row, true);

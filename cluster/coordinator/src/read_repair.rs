@@ -4,7 +4,7 @@
 //! Accept, at its original ballot. If the replica no longer takes such a low ballot, an identity round writes the same value
 //! again at a new one.
 
-use super::fanout::{Answer, Answers};
+use super::fanout::Answers;
 use super::view::Place;
 use super::{BucketRef, Coordinator, ReadError, RegisterState, RepairOutcome, WriteError};
 use parking_lot::Mutex;
@@ -65,7 +65,7 @@ pub(super) struct RepairRound {
 }
 
 impl RepairRound {
-    fn take_in(&mut self, (from, reply): Answer<ReadReply>) {
+    fn take_in(&mut self, from: Replica, reply: Result<(ReadReply, bytes::Bytes), CallError>) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if let Ok((ReadReply::Row { accepted, .. }, _)) = reply {
             self.highest = self.highest.max(Some(accepted));
@@ -77,8 +77,8 @@ impl RepairRound {
     /// `newcomers`, the new members of a moving partition, may be behind. They copy everything anyway, and until then every read
     /// would trigger a repair.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
-        while let Some(answer) = self.answers.ready() {
-            self.take_in(answer);
+        while let Some((from, reply)) = self.answers.ready() {
+            self.take_in(from, reply);
         }
         let behind = self.reader.behind(self.agreed);
         let all_agree = self.highest <= Some(self.agreed)
@@ -138,8 +138,8 @@ impl Coordinator {
         let (coordinator, row, place) = (self.clone(), row.clone(), place.clone());
         spawn_boxed(async move {
             let permit = permit;
-            while let Some(answer) = round.answers.next().await {
-                round.take_in(answer);
+            while let Some((from, reply)) = round.answers.next().await {
+                round.take_in(from, reply);
             }
             if round.highest > Some(agreed) {
                 // A replica is ahead, usually because a write is in flight. Check again later: if that write was interrupted, it

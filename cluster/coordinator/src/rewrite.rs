@@ -163,7 +163,7 @@ impl Coordinator {
     ) -> Result<SwapOutcome, WriteError> {
         swap.check()
             .map_err(|why| WriteError::Corrupt(why.to_owned()))?;
-        let edited = self.edit_versions((bucket, None), key, self.operation(None), |edit| {
+        let edited = self.edit_versions(bucket, None, key, self.operation(None), |edit| {
             let outcome = swap.apply(edit)?;
             if then(edit) {
                 return Ok(outcome);

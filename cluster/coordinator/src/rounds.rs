@@ -24,7 +24,8 @@ pub trait Rounds: Sized {
     /// See [`Coordinator::propose_following`].
     fn run_proposal<'a>(
         coordinator: &'a Coordinator,
-        bucket: (BucketRef, Option<&'a dyn BucketFollower>),
+        bucket: BucketRef,
+        follower: Option<&'a dyn BucketFollower>,
         row: &'a RowKey,
         operation: &'a OperationContext,
         decide: &'a mut Decide<'a, Self>,
@@ -53,12 +54,13 @@ macro_rules! rounds {
 
             fn run_proposal<'a>(
                 coordinator: &'a Coordinator,
-                bucket: (BucketRef, Option<&'a dyn BucketFollower>),
+                bucket: BucketRef,
+                follower: Option<&'a dyn BucketFollower>,
                 row: &'a RowKey,
                 operation: &'a OperationContext,
                 decide: &'a mut Decide<'a, Self>,
             ) -> BoxFuture<'a, Result<Proposed<Self, ()>, WriteError>> {
-                Box::pin(coordinator.run_attempts(bucket, row, operation, decide))
+                Box::pin(coordinator.run_attempts(bucket, follower, row, operation, decide))
             }
 
             fn run_bound<'a>(

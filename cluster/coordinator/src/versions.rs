@@ -75,7 +75,8 @@ pub fn behind_rows<R>(
 pub fn inserted_rows(
     key: &RowKey,
     seen: &Seen<'_, KeyState>,
-    (id, mut version): (Ballot, KeyState),
+    id: Ballot,
+    mut version: KeyState,
     body: InlineBody,
 ) -> Vec<RowWrite> {
     // Stamp the version with the current generation. However old its date and id are, no existing snapshot may show it.

@@ -170,7 +170,8 @@ impl ObjectHandle<'_> {
 
             let follower = SnapshotFollower::new(self.objects.catalog(), self.bucket);
             let edited = self.coordinator().edit_versions(
-                (self.bucket.reference, Some(&follower)),
+                self.bucket.reference,
+                Some(&follower),
                 &row,
                 operation.clone(),
                 recorded,
@@ -242,7 +243,7 @@ impl ObjectHandle<'_> {
             let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
             let proposed = self
                 .coordinator()
-                .propose_following((bucket.reference, Some(&follower)), row, operation, decide)
+                .propose_following(bucket.reference, Some(&follower), row, operation, decide)
                 .await;
             let followed = follower.into_latest();
             reservation.keep_if(&proposed);

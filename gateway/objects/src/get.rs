@@ -106,7 +106,7 @@ impl ObjectHandle<'_> {
         let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
         let absent = || self.missing(None, named);
         let state = self.state().await?;
-        let shown = coordinator.version_as_of(bucket, (self.key, &state), snapshot);
+        let shown = coordinator.version_as_of(bucket, self.key, &state, snapshot);
         let id = shown.await?.ok_or_else(absent)?;
         let (is_there, found) = self.read_at(state, id, wants_body).await?;
         let found = found.filter(|it| named.is_none_or(|named| *named == it.version));

@@ -67,7 +67,7 @@ impl Coordinator {
                 WriteStep::Send(holdings) => calls.extend(
                     holdings
                         .into_iter()
-                        .map(|it| self.send_piece(place, it, outgoing, owner)),
+                        .map(|(to, held)| self.send_piece(place, to, held, outgoing, owner)),
                 ),
                 WriteStep::Stored => break,
                 WriteStep::Impossible => {
@@ -110,7 +110,8 @@ impl Coordinator {
     fn send_piece(
         &self,
         place: &Place,
-        (to, held): Holding,
+        to: Replica,
+        held: Held,
         outgoing: &OutgoingChunk,
         owner: &ChunkOwner,
     ) -> impl Future<Output = Answer> + use<> {

@@ -107,10 +107,7 @@ impl Coordinator {
         let compared: Option<Vec<_>> = compared.await.into_iter().collect();
 
         Some(judged_by_shard(
-            (bucket, query),
-            &plan.show,
-            (rows, up_to),
-            compared?,
+            bucket, query, &plan.show, rows, up_to, compared?,
         ))
     }
 
@@ -180,9 +177,11 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
 /// shards are merged row by row. A disk that differs is included even if the rest are a majority: it may have grouped keys of
 /// other shards under a common prefix, which it reports only through one key in this shard.
 fn judged_by_shard(
-    (bucket, query): (BucketRef, &ListQuery),
+    bucket: BucketRef,
+    query: &ListQuery,
     show: &[NodeRequest],
-    (rows, up_to): (Vec<ListEntry>, UpTo),
+    rows: Vec<ListEntry>,
+    up_to: UpTo,
     compared: Vec<ComparedShards>,
 ) -> (MergedPage, Vec<NodePage>) {
     let differing = compared.iter().flat_map(|it| &it.differing);
@@ -318,9 +317,11 @@ mod tests {
             accepted: Ballot::ZERO,
         };
         let (merged, _) = judged_by_shard(
-            (BUCKET, &query(Some("/"))),
+            BUCKET,
+            &query(Some("/")),
             &[asked(1, &[own, other])],
-            (vec![row("p/a", false)], None),
+            vec![row("p/a", false)],
+            None,
             vec![
                 compared(2, &[own, other], &[own], vec![folded]),
                 compared(3, &[own], &[], Vec::new()),
@@ -338,9 +339,9 @@ mod tests {
         let rows = keys.iter().map(|key| row(key, true));
         let mut short = compared(2, &all, &[disputed], vec![row("k10", true)]);
         short.up_to = Some(b"k20".to_vec());
-        let shown = (rows.collect(), None);
+        let shown = rows.collect();
         let asked = [asked(1, &all)];
-        let (merged, _) = judged_by_shard((BUCKET, &query(None)), &asked, shown, vec![short]);
+        let (merged, _) = judged_by_shard(BUCKET, &query(None), &asked, shown, None, vec![short]);
         let names: Vec<_> = merged.names.iter().map(|((name, _), _)| name).collect();
         assert_eq!(names, keys[..10].iter().collect::<Vec<_>>());
         assert_eq!(merged.up_to.as_deref(), Some(&b"k20"[..]));

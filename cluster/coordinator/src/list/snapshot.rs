@@ -107,7 +107,8 @@ impl Coordinator {
     pub async fn version_as_of(
         &self,
         bucket: BucketRef,
-        (key, state): (&ObjectKey, &KeyState),
+        key: &ObjectKey,
+        state: &KeyState,
         snapshot: Generation,
     ) -> Result<Option<Ballot>, ReadError> {
         let (bucket, hidden) = (bucket.with_hidden(), state.hidden().held_by(snapshot));

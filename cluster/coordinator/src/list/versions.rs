@@ -13,7 +13,7 @@ use super::super::{
     VersionPage, VersionQuery,
 };
 use super::merge::{Candidate, LiveRow, MergedPage, Name, resume};
-use super::{Listed, NodePage, PageSize, READS_AT_ONCE, agreed, locate};
+use super::{ListScope, Listed, NodePage, PageSize, READS_AT_ONCE, agreed, locate};
 use crate::view::ClusterView;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -79,8 +79,9 @@ impl Coordinator {
             };
             let (merged, pages, view) = self.merged_page(bucket, &asked, &after, size).await?;
             let up_to = merged.up_to.clone();
+            let scope = ListScope { bucket, deadline };
             let again = self
-                .take_in((bucket, deadline), &asked, merged, &pages, &view, &mut page)
+                .take_in(scope, &asked, merged, &pages, &view, &mut page)
                 .await?;
             if again.is_none() {
                 page.reach(up_to.as_deref());
@@ -126,13 +127,14 @@ impl Coordinator {
     /// there.
     async fn take_in(
         &self,
-        (bucket, deadline): (BucketRef, Instant),
+        scope: ListScope,
         asked: &ListQuery,
         merged: MergedPage,
         pages: &Arc<Vec<NodePage>>,
         view: &Arc<ClusterView>,
         page: &mut Page<'_>,
     ) -> Result<Option<After>, ReadError> {
+        let bucket = scope.bucket;
         let mut names = merged.names.into_iter();
         while let Some(((name, _), candidate)) = names.next() {
             page.reach(Some(name.as_bytes()));
@@ -148,8 +150,7 @@ impl Coordinator {
                     continue;
                 }
                 Candidate::Prefix(witnesses) => {
-                    let at = (bucket, deadline);
-                    let is_live = self.judge_prefix(at, asked, pages, view, &name, witnesses);
+                    let is_live = self.judge_prefix(scope, asked, pages, view, &name, witnesses);
                     if Box::pin(is_live).await? {
                         page.push_prefix(name);
                     }

@@ -29,7 +29,7 @@ impl Coordinator {
         } else {
             Decision::Settle
         };
-        let written = self.identity_round::<S>(bucket, row, decision, (None, Ballot::ZERO));
+        let written = self.identity_round::<S>(bucket, row, decision, None, Ballot::ZERO);
         written.await.map(|_| ())
     }
 
@@ -43,7 +43,7 @@ impl Coordinator {
         row: &RowKey,
         past: Ballot,
     ) -> Result<(), WriteError> {
-        let written = self.identity_round::<S>(bucket, row, Decision::Rewrite, (None, past));
+        let written = self.identity_round::<S>(bucket, row, Decision::Rewrite, None, past);
         written.await.map(|_| ())
     }
 
@@ -72,7 +72,7 @@ impl Coordinator {
         bound: Timestamp,
     ) -> Result<Option<S>, WriteError> {
         let written = self
-            .identity_round::<S>(bucket, row, Decision::Rewrite, (Some(bound), Ballot::ZERO))
+            .identity_round::<S>(bucket, row, Decision::Rewrite, Some(bound), Ballot::ZERO)
             .await?;
         let state = written.map(|bytes| S::decode_state(&bytes)).transpose();
         state.map_err(|error| WriteError::Corrupt(error.to_string()))
@@ -86,7 +86,8 @@ impl Coordinator {
         bucket: BucketRef,
         row: &RowKey,
         decision: Decision,
-        (bound, past): (Option<Timestamp>, Ballot),
+        bound: Option<Timestamp>,
+        past: Ballot,
     ) -> Result<Option<Bytes>, WriteError> {
         let operation = self.operation(None);
         let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {

@@ -27,8 +27,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             None => {
                 // Identity rounds and retries need to know what every replica holds.
                 let needs_all = self.identity.is_some() || self.retries > 0;
-                let chosen = self.coordinator.choose(&self.place, needs_all);
-                self.coordinator.fan_out_first(chosen, request)
+                let (recipients, count) = self.coordinator.choose(&self.place, needs_all);
+                self.coordinator.fan_out_first(recipients, count, request)
             }
             Some(bound) => self
                 .coordinator

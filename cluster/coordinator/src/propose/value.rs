@@ -10,7 +10,8 @@ impl<S: RegisterState> Proposal<'_, S> {
     /// Encodes the new state together with its inline body. Returns `None` if it keeps the old body, and that cannot be fetched.
     pub(super) async fn encode_new_value(
         &self,
-        (state, body): (S, InlineBody),
+        state: S,
+        body: InlineBody,
     ) -> Option<EncodedValue> {
         let body = match body {
             InlineBody::None => Bytes::new(),
@@ -56,7 +57,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             self.bucket,
             self.row,
             &self.place,
-            (shown.accepted, len),
+            shown.accepted,
+            len,
             &shown.holders,
         );
         timeout_at(self.attempt_deadline(), found).await.ok()?

@@ -77,7 +77,7 @@ impl Coordinator {
             return Ok(true);
         }
         let operation = self.operation(None);
-        self.edit_versions((bucket, None), key, operation, |edit| {
+        self.edit_versions(bucket, None, key, operation, |edit| {
             edit.refresh_row(body.version)
         })
         .await?;

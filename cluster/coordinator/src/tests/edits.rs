@@ -63,7 +63,7 @@ impl Rig {
         };
         match self
             .coordinator
-            .edit_versions((BUCKET, None), &row("k"), operation, decide)
+            .edit_versions(BUCKET, None, &row("k"), operation, decide)
             .await?
         {
             Edited::Done(result) => Ok(result),
@@ -409,7 +409,7 @@ async fn a_retried_change_of_an_older_version_does_not_undo_a_later_one() {
             let (key, operation) = (row("k"), rig.coordinator.operation(Some([1; 16])));
             let edited = rig
                 .coordinator
-                .edit_versions((BUCKET, None), &key, operation, |edit| {
+                .edit_versions(BUCKET, None, &key, operation, |edit| {
                     edit.set_answer(b"answer".to_vec());
                     amend_lock(edit, id, LIFTED)
                 });

@@ -40,8 +40,13 @@ enum NoWriteReason<R> {
     NeedsIdsBelow(Search),
 }
 
-/// The id below which an edit needs a listing, and the last insertion that it has seen.
-type Search = (Ballot, Option<Ballot>);
+/// A listing of older versions that an edit needs before it can decide.
+struct Search {
+    /// The id below which to list.
+    from: Ballot,
+    /// The key's latest insertion of an older version, as the edit saw it.
+    inserted: Option<Ballot>,
+}
 
 /// What one attempt has proposed. It is kept because a later attempt may find that this one succeeded.
 struct Attempt<R> {
@@ -59,22 +64,24 @@ impl Coordinator {
     /// As [`Coordinator::propose`].
     pub async fn edit_versions<R: Send>(
         &self,
-        at @ (bucket, _): (BucketRef, Option<&dyn BucketFollower>),
+        bucket: BucketRef,
+        follower: Option<&dyn BucketFollower>,
         key: &RowKey,
         mut operation: OperationContext,
         decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
     ) -> Result<Edited<R>, WriteError> {
         let (mut listed, mut limits) = (None, SEARCH_LIMITS.into_iter());
         loop {
-            let proposal = self.propose_edit(at, key, &operation, listed.as_ref(), &decide);
-            let from = match Box::pin(proposal).await? {
+            let proposal =
+                self.propose_edit(bucket, follower, key, &operation, listed.as_ref(), &decide);
+            let search = match Box::pin(proposal).await? {
                 Ok(edited) => return Ok(edited),
-                Err(from) => from,
+                Err(search) => search,
             };
             // Search between two proposals, and extend the deadline. A search through many tombstones must neither block other
             // writes to the key nor use up the operation's time.
             let (began, limit) = (Instant::now(), limits.next().ok_or(WriteError::Conflict)?);
-            listed = Some(self.ids_below(bucket, key, from, limit).await?);
+            listed = Some(self.ids_below(bucket, key, search, limit).await?);
             operation.deadline += began.elapsed();
         }
     }
@@ -87,7 +94,7 @@ impl Coordinator {
     /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn tidy_key(&self, bucket: BucketRef, key: &RowKey) -> Result<bool, WriteError> {
-        let edited = self.edit_versions((bucket, None), key, self.operation(None), |edit| {
+        let edited = self.edit_versions(bucket, None, key, self.operation(None), |edit| {
             if !is_untidy(edit.state()) {
                 return Ok(false);
             }
@@ -148,7 +155,8 @@ impl Coordinator {
     /// versions.
     async fn propose_edit<R: Send>(
         &self,
-        at @ (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
+        bucket: BucketRef,
+        follower: Option<&dyn BucketFollower>,
         key: &RowKey,
         operation: &OperationContext,
         listed: Option<&IdsBelow>,
@@ -178,7 +186,10 @@ impl Coordinator {
                 Ok(result) => result,
                 Err(Missing::Rows(rows)) => return Change::ReadRows(rows),
                 Err(Missing::IdsBelow(id)) => {
-                    let search = (id, edit.state().merges().inserted);
+                    let search = Search {
+                        from: id,
+                        inserted: edit.state().merges().inserted,
+                    };
                     return Change::Refuse(NoWriteReason::NeedsIdsBelow(search));
                 }
             };
@@ -200,7 +211,9 @@ impl Coordinator {
             write
         };
 
-        let proposed = self.propose_following(at, key, operation, change).await;
+        let proposed = self
+            .propose_following(bucket, follower, key, operation, change)
+            .await;
         let (ballot, state, answer) = match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
@@ -218,14 +231,14 @@ impl Coordinator {
             Ok(Proposed::Refused(NoWriteReason::Unchanged(result))) => {
                 return Ok(Ok(Edited::Done(result)));
             }
-            Ok(Proposed::Refused(NoWriteReason::NeedsIdsBelow(id))) => return Ok(Err(id)),
+            Ok(Proposed::Refused(NoWriteReason::NeedsIdsBelow(search))) => return Ok(Err(search)),
             Err(error) => return Err(error),
         };
 
         let Some(attempt) = attempts.remove(&ballot) else {
             return Ok(Ok(Edited::Repeated(answer)));
         };
-        self.free_removed(current().0, key, (ballot, &state), attempt.removed);
+        self.free_removed(current().0, key, ballot, &state, attempt.removed);
         if let Some(answer) = attempt.unrecorded_answer
             && operation.invocation.is_some()
         {
@@ -267,7 +280,8 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         key: &RowKey,
-        (ballot, state): (Ballot, &KeyState),
+        ballot: Ballot,
+        state: &KeyState,
         removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
     ) {
         let (has_rows, has_versions) = (is_untidy(state), state.versions().newest.is_some());
@@ -295,9 +309,10 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         key: &RowKey,
-        (from, inserted): Search,
+        search: Search,
         limit: usize,
     ) -> Result<IdsBelow, ReadError> {
+        let Search { from, inserted } = search;
         let page = self.older_versions(bucket, &key.key, from, limit).await?;
         Ok(IdsBelow {
             inserted,

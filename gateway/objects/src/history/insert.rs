@@ -149,7 +149,8 @@ impl Insert<'_> {
             rows: inserted_rows(
                 round.row,
                 round.seen,
-                (self.id, self.row_state(version)),
+                self.id,
+                self.row_state(version),
                 body,
             ),
             is_in_place: false,
