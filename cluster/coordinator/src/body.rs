@@ -132,7 +132,8 @@ impl Coordinator {
         if !head.body.has_external_list() {
             return self.delete_chunks(head.body.named_chunks().copied().collect(), grace);
         }
-        let (coordinator, place) = (self.clone(), head.body.clone());
+        let coordinator = self.clone();
+        let place = head.body.clone();
         spawn_boxed(async move {
             match coordinator.all_chunks(&place).await {
                 Ok(chunks) => coordinator.delete_chunks(chunks.collect(), grace),

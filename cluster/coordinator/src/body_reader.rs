@@ -57,7 +57,9 @@ impl Coordinator {
         }
 
         let owner = self.chunk_owner(bucket, &row.key, head.owner);
-        let (coordinator, place, size) = (self.clone(), head.body.clone(), head.size);
+        let coordinator = self.clone();
+        let place = head.body.clone();
+        let size = head.size;
         let start = async move {
             let owner = owner.map_err(|error| ReadError::NotEnoughReplicas(error.to_string()))?;
             let listed = coordinator.data_chunks(&place, size).await;

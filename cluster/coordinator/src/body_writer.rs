@@ -310,10 +310,8 @@ impl BodyWriter {
             code: self.code(),
         };
         let memory = self.reserve(&demand).await?;
-        let (key, environment) = (
-            self.key.as_ref().map(BodyKey::data_key),
-            self.coordinator.environment(),
-        );
+        let key = self.key.as_ref().map(BodyKey::data_key);
+        let environment = self.coordinator.environment();
         Ok(ChunkBuilder::new(memory, key, environment))
     }
 
@@ -397,7 +395,8 @@ impl BodyWriter {
     }
 
     fn start_transfer(&mut self, transfer: Transfer, outgoing: OutgoingChunk) {
-        let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
+        let coordinator = self.coordinator.clone();
+        let owner = self.owner.clone();
         let mut alive = self.alive.subscribe();
         let abandoned = async move { while alive.changed().await.is_ok() {} };
         self.in_flight.spawn(Timeline::inherit(async move {

@@ -33,7 +33,8 @@ impl Coordinator {
             asked.push(async move { (replica, self.ask_node(node, request).await) });
         }
 
-        let (mut shown, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut shown = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         while let Ok(Some((replica, reply))) = timeout_at(deadline, asked.next()).await {
             let Some(digest) = reply.ok().and_then(|mut it| it.digests.pop()?) else {
                 continue;

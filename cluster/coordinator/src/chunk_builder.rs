@@ -90,10 +90,8 @@ impl ChunkBuilder {
         id: ChunkId,
         code: Option<Code>,
     ) -> Result<OutgoingChunk, WriteError> {
-        let (len, is_sealed) = (
-            self.stored_len(),
-            matches!(self.content, Content::Sealed(_)),
-        );
+        let len = self.stored_len();
+        let is_sealed = matches!(self.content, Content::Sealed(_));
         let content = self.content;
         let finish = move || {
             let (data, digest) = match (content, code) {

@@ -103,7 +103,8 @@ impl OutgoingChunk {
     async fn encode_for(&mut self, place: &Place) -> Result<(), WriteError> {
         let code = code_of(&place.view.layout, self.chunk.id);
         if let Some(code) = code.filter(|_| self.fragments.is_empty()) {
-            let (chunk, data) = (self.chunk, self.data.clone());
+            let chunk = self.chunk;
+            let data = self.data.clone();
             let encoded = process_bytes(data.len(), move || encode(code, &chunk, &data)).await;
             self.fragments = encoded.map_err(|error| WriteError::Corrupt(error.to_string()))?;
         }
@@ -163,7 +164,8 @@ impl Coordinator {
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), WriteError> {
         let chunk = outgoing.chunk;
-        let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
+        let flow = self.inner.flows.of(chunk);
+        let mut abandoned = pin!(abandoned);
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();
 
@@ -221,7 +223,9 @@ impl Coordinator {
         outgoing: &OutgoingChunk,
         owner: &ChunkOwner,
     ) -> Result<(), StoreFailure> {
-        let (chunk, data, recipients) = (outgoing.chunk, &outgoing.data, place.recipients());
+        let chunk = outgoing.chunk;
+        let data = &outgoing.data;
+        let recipients = place.recipients();
         let mut tally = Tally::new(place.rule.clone());
         let asked = self.worth_asking(place, &recipients, data.len());
         for (replica, _) in recipients
@@ -233,7 +237,8 @@ impl Coordinator {
         }
 
         let mut answers = self.send_copies(place, &asked, chunk, data, outgoing.is_sealed, owner);
-        let (mut failure, mut until) = (StoreFailure::default(), round_deadline());
+        let mut failure = StoreFailure::default();
+        let mut until = round_deadline();
         while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
             let is_stored = failure.record(from, reply.map(|(reply, _)| reply));
             match tally.record(from, is_stored) {
@@ -276,7 +281,8 @@ impl Coordinator {
             chunk,
             owner: owner.clone(),
         };
-        let (coordinator, missed) = (self.clone(), owner.clone());
+        let coordinator = self.clone();
+        let missed = owner.clone();
         let watch = move |replica, reply: &Result<(StoreChunkReply, Bytes), CallError>| {
             if !matches!(reply, Ok((StoreChunkReply::Stored, _))) {
                 coordinator

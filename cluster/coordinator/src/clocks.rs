@@ -111,7 +111,8 @@ fn elapsed_ms(from: Instant, to: Instant) -> u64 {
 impl Coordinator {
     /// Pings a node, and keeps a sample of its clock.
     pub(crate) async fn ping(&self, node: NodeId) -> Result<PingReply, CallError> {
-        let (sent, own_ms) = (Instant::now(), self.environment().now_ms());
+        let sent = Instant::now();
+        let own_ms = self.environment().now_ms();
         let reply = self.ask_node(node, PingRequest {}).await?;
         let sample = Sample {
             clock_ms: reply.clock_ms,
@@ -133,7 +134,8 @@ impl Coordinator {
         place: &Place,
         mut deadline: Instant,
     ) -> Option<ClockBounds> {
-        let (recipients, mut asked) = (place.recipients(), None);
+        let recipients = place.recipients();
+        let mut asked = None;
         let mut pings = FuturesUnordered::new();
         loop {
             let (clocks, is_complete) = self.sampled_clocks(&recipients, asked);
@@ -175,11 +177,13 @@ impl Coordinator {
         recipients: &[(Replica, NodeId)],
         asked: Option<Instant>,
     ) -> (Vec<(Replica, ClockBounds)>, bool) {
-        let (now, own_ms) = (Instant::now(), self.environment().now_ms());
+        let now = Instant::now();
+        let own_ms = self.environment().now_ms();
         let is_usable =
             |it: &&Sample| it.is_current(now, own_ms) || asked.is_some_and(|at| it.sent >= at);
         let samples = self.inner.clocks.0.read();
-        let (mut clocks, mut is_complete) = (Vec::new(), true);
+        let mut clocks = Vec::new();
+        let mut is_complete = true;
         for (replica, node) in recipients {
             match samples.get(node).filter(is_usable) {
                 Some(sample) => clocks.push((*replica, sample.bounds(now))),

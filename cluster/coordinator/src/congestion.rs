@@ -60,7 +60,8 @@ impl Coordinator {
         row: &'a RowKey,
         mut deadline: Instant,
     ) -> Option<(impl Send + 'a, Instant)> {
-        let (mut turn, latest) = (pin!(self.inner.queue.turn(row)), deadline + TRANSFER_MAX);
+        let mut turn = pin!(self.inner.queue.turn(row));
+        let latest = deadline + TRANSFER_MAX;
         let options = &self.inner.options;
         loop {
             let taken = timeout_at(deadline, &mut turn).await;

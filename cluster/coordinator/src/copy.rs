@@ -120,7 +120,8 @@ impl Coordinator {
         to: &CopyDestination,
     ) -> Result<Body, CopyError> {
         let moves = Semaphore::new(self.chunks_in_flight().max(1));
-        let (mut sources, mut copies) = (sources.iter(), FuturesOrdered::new());
+        let mut sources = sources.iter();
+        let mut copies = FuturesOrdered::new();
         let mut body = self.pending_body(Vec::new(), to);
         loop {
             while copies.len() < CHUNKS_AT_ONCE

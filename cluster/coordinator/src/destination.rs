@@ -49,7 +49,8 @@ impl Coordinator {
     /// A new id in the partition of `source`, which must not be a pool's small chunk.
     pub(super) fn draw_link_id(&self, source: ChunkId) -> Option<ChunkId> {
         let layout = self.layout()?;
-        let (placement, home) = (layout.chunk_placement(), ChunkHome::of_chunk(source.0));
+        let placement = layout.chunk_placement();
+        let home = ChunkHome::of_chunk(source.0);
         let partition = placement.partition_of(source.0);
         // Counting on from one random id is as unique as drawing each, and much cheaper.
         let first = u128::from_le_bytes(self.environment().random_id());

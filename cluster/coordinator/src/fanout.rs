@@ -187,11 +187,10 @@ impl Coordinator {
     /// Returns a partition's replicas, best first, and how many of them to ask at once: all, or a majority if this coordinator is
     /// busy.
     pub(super) fn choose(&self, place: &Place, needs_all: bool) -> (Vec<(Replica, NodeId)>, usize) {
-        let (mut recipients, load) = (place.recipients(), &self.inner.load);
-        let (round, all) = (
-            load.rounds.fetch_add(1, Ordering::Relaxed),
-            recipients.len(),
-        );
+        let mut recipients = place.recipients();
+        let load = &self.inner.load;
+        let round = load.rounds.fetch_add(1, Ordering::Relaxed);
+        let all = recipients.len();
         let mut count = all;
         if !needs_all && load.operations() >= self.inner.options.busy_from && !place.rule.is_joint()
         {
@@ -220,7 +219,8 @@ impl Coordinator {
         request: impl Fn(Replica) -> C + Send + Sync + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
+        let coordinator = self.clone();
+        let inner = Arc::clone(&self.inner);
         let ask = move |recipients: &[(Replica, NodeId)], held: Option<Arc<FirstCalls>>| {
             let request = |replica| (request(replica), Bytes::new());
             // Each call drops its clone of `held` after delivering its answer. The last drop closes `first_calls`.
@@ -297,7 +297,8 @@ impl Coordinator {
     ) -> Vec<AbortHandle> {
         let mut transfers = Vec::new();
         for &(replica, node) in recipients {
-            let (answers, watch) = (answers.clone(), watch.clone());
+            let answers = answers.clone();
+            let watch = watch.clone();
             let done = move |reply| {
                 watch(replica, &reply);
                 // The receiver may be gone once a majority has answered.

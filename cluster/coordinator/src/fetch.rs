@@ -66,8 +66,10 @@ impl ChunkRead {
             // Decrypt on this thread: it takes under a millisecond, and the bytes are in this core's cache.
             return open_parts(key, &self.chunk, &self.range, parts);
         }
-        let (data, is_partial) = (join(parts), self.range != (0..self.chunk.len));
-        let (digest, len) = (self.chunk.digest, data.len());
+        let data = join(parts);
+        let is_partial = self.range != (0..self.chunk.len);
+        let digest = self.chunk.digest;
+        let len = data.len();
         let check = move || (is_partial || matches_digest(&digest, &data)).then(|| vec![data]);
         process_bytes(len, check).await
     }
@@ -147,7 +149,8 @@ impl Coordinator {
         &self,
         read: ChunkRead,
     ) -> impl Future<Output = Result<Vec<Bytes>, ReadError>> + use<> {
-        let (coordinator, mut task) = (self.clone(), JoinSet::new());
+        let coordinator = self.clone();
+        let mut task = JoinSet::new();
         task.spawn(Timeline::inherit(async move {
             let fetched = coordinator.fetch_chunk(&read).await;
             if let (Err(ReadError::Corrupt(_)), Some(owner)) = (&fetched, &read.owner) {
@@ -166,8 +169,10 @@ impl Coordinator {
 
     /// Reads a range of a chunk, with retries. Returns the bytes as consecutive buffers.
     async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Vec<Bytes>, ReadError> {
-        let (chunk, range) = (read.chunk, &read.range);
-        let (mut damage, mut was_missing) = (KnownDamage::default(), false);
+        let chunk = read.chunk;
+        let range = &read.range;
+        let mut damage = KnownDamage::default();
+        let mut was_missing = false;
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let flow = self.inner.flows.of(chunk);
         let mut damaged_attempts = 0;
@@ -258,7 +263,8 @@ impl Coordinator {
         slots: Option<&Slots>,
         read: &ChunkRead,
     ) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
-        let (chunk, without) = (read.chunk, Mutex::default());
+        let chunk = read.chunk;
+        let without = Mutex::default();
         let should_have = |replica: &Replica| {
             slots.is_none_or(|slots| {
                 let index = slots.index_of(replica.disk);

@@ -67,10 +67,12 @@ impl Hedge {
     {
         let mut replicas = replicas.into_iter();
         let mut under_way = FuturesUnordered::new();
-        let (mut errors, mut permits) = (Vec::new(), Vec::new());
+        let mut errors = Vec::new();
+        let mut permits = Vec::new();
 
         loop {
-            let (now, asked) = (Instant::now(), replicas.next());
+            let now = Instant::now();
+            let asked = replicas.next();
             under_way.extend(asked.map(&ask).map(|ask| async move { (now, ask.await) }));
             let late = self.until_late(now, || asked.is_some_and(&is_congested));
             tokio::select! {

@@ -19,7 +19,8 @@ impl Coordinator {
     /// disks, so a chunk that is missing from the result may still exist.
     #[boxed]
     pub async fn indexed_chunks(&self, chunks: &[ChunkRef]) -> BTreeSet<ChunkId> {
-        let (mut found, mut by_disk) = (BTreeSet::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
+        let mut found = BTreeSet::new();
+        let mut by_disk = BTreeMap::<_, BTreeMap<_, _>>::new();
         for chunk in chunks {
             for (disk, piece) in self.pieces_to_find(chunk.id).unwrap_or_default() {
                 by_disk.entry(disk).or_default().insert(piece, chunk.id);
@@ -48,8 +49,10 @@ impl Coordinator {
     fn pieces_to_find(&self, id: ChunkId) -> Option<Vec<((NodeId, DiskId), ChunkId)>> {
         let view = self.view()?;
         let place = view.place_chunk(id)?;
-        let (slots, code) = (place.slots(), code_of(&view.layout, id));
-        let (mut holders, needed) = (place.recipients(), code.map_or(1, |it| it.k()));
+        let slots = place.slots();
+        let code = code_of(&view.layout, id);
+        let mut holders = place.recipients();
+        let needed = code.map_or(1, |it| it.k());
         holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
         // Skip a moving partition: two of its members may hold the same fragment, which would then count twice.
         let can_ask = view.layout.level >= level::RECORD_LOCATIONS && !place.rule.is_joint();

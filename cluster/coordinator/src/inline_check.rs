@@ -31,14 +31,16 @@ impl Coordinator {
             read = self.read(bucket, &row, false).await?;
         }
         let state = read.state.unwrap_or_default();
-        let (ballot, len) = (read.ballot, state.inline_len());
+        let ballot = read.ballot;
+        let len = state.inline_len();
         if len == 0 || state.head.is_none_or(|head| head.version != id) {
             return Ok(());
         }
 
         let unsure = || ReadError::NotEnoughReplicas("not every replica has answered".to_owned());
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
-        let (place, row) = (&place.ok_or_else(unsure)?, &row);
+        let place = &place.ok_or_else(unsure)?;
+        let row = &row;
 
         // Each replica yields whether it has the body intact, or `None` if that is unknown.
         let asked = place.recipients().into_iter().map(|(to, node)| async move {

@@ -31,10 +31,8 @@ impl Coordinator {
     /// If an operator has raised the job's limit above the usual one, the result rises in proportion.
     #[must_use]
     pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
-        let (floor, usual) = (
-            self.background_floor_bytes_per_s(),
-            usual_bytes_per_s.max(1),
-        );
+        let floor = self.background_floor_bytes_per_s();
+        let usual = usual_bytes_per_s.max(1);
         let scaled =
             u128::from(floor) * u128::from(limit_bytes_per_s.max(usual)) / u128::from(usual);
         u64::try_from(scaled).unwrap_or(u64::MAX)
@@ -92,7 +90,8 @@ impl Coordinator {
         let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) else {
             return false;
         };
-        let (jobs, report) = (own.report, self.process_report());
+        let jobs = own.report;
+        let report = self.process_report();
         let both = &ReportProcessRequest { jobs, report };
         let send = |node| async move {
             // An older release may refuse the combined report. Then send only the jobs, which it may refuse too.

@@ -56,7 +56,8 @@ impl CallTimer {
 
 impl Drop for CallTimer {
     fn drop(&mut self) {
-        let (took, disk) = (self.began.elapsed(), DiskId::from_u128(self.series.0));
+        let took = self.began.elapsed();
+        let disk = DiskId::from_u128(self.series.0);
         if let Some(timeline) = &self.timeline {
             let mut timings = timeline.0.lock();
             timings.called += took;
@@ -121,7 +122,8 @@ impl Coordinator {
     /// Moves the last second's counters into the metrics and the recent totals. Call this once per second, with `round` counting
     /// up.
     pub(crate) fn publish_latencies(&self, round: u32) {
-        let (latencies, layout) = (&self.inner.latencies, self.layout());
+        let latencies = &self.inner.latencies;
+        let layout = self.layout();
         latencies.samples.store(0, Relaxed);
         let counts = take(&mut *latencies.counts.write());
 
@@ -130,7 +132,8 @@ impl Coordinator {
             recent[0] = take(&mut recent[1]);
         }
         for (series @ (disk, kind, is_at_node), counts) in counts {
-            let (disk, name) = (DiskId::from_u128(disk), KIND_NAMES[kind as usize]);
+            let disk = DiskId::from_u128(disk);
+            let name = KIND_NAMES[kind as usize];
             let [calls, slow_calls, total_us, errors] = counts.map(AtomicU64::into_inner);
             if !is_at_node && let Some(node) = layout.as_ref().and_then(|it| it.node_of(disk)) {
                 metrics::disk_calls(&node.name, disk, name, [calls, total_us, errors]);
@@ -138,7 +141,9 @@ impl Coordinator {
             // Calls of `Kind::Other` vary too much to compare disks by them.
             for sums in recent.iter_mut().filter(|_| kind != Kind::Other) {
                 let sum = sums.entry(series).or_default();
-                (sum.disk, sum.kind, sum.is_at_node) = (disk, name.to_owned(), is_at_node);
+                sum.disk = disk;
+                sum.kind = name.to_owned();
+                sum.is_at_node = is_at_node;
                 sum.calls += calls;
                 sum.slow_calls += slow_calls;
                 sum.total_us += total_us;
@@ -151,7 +156,8 @@ impl Coordinator {
     pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
         let mut all = current_sums(&self.inner.latencies.recent.lock());
         all.sort_by_key(|it| it.total_us / it.calls.max(1));
-        let (step, ranked) = (all.len() / 200 + 1, all.into_iter().rev().enumerate());
+        let step = all.len() / 200 + 1;
+        let ranked = all.into_iter().rev().enumerate();
         let kept =
             ranked.filter(|(rank, it)| it.is_at_node || *rank < 20 || rank.is_multiple_of(step));
         kept.map(|it| it.1).collect()

@@ -239,7 +239,8 @@ impl Coordinator {
             layout: layout.clone(),
         };
         let memory = memory::MemoryBudget::new(options.body_memory_bytes);
-        let (clients, floor) = (Clients::default(), options.background_floor_bytes_per_s);
+        let clients = Clients::default();
+        let floor = options.background_floor_bytes_per_s;
         let straggling_chunks = chunks::STRAGGLING_CHUNKS.max(2 * options.chunks_in_flight);
         let straggling_bytes = straggling_chunks * options.chunk_bytes;
 
@@ -419,13 +420,15 @@ impl Coordinator {
         let layout = self.layout().ok_or("the cluster has not formed yet")?;
         let (control, _) = layout.control_ids();
 
-        let (mut silent, mut may_be_made) = (Vec::new(), false);
+        let mut silent = Vec::new();
+        let mut may_be_made = false;
         for node in control {
             let request = ChangeLayoutRequest {
                 change: change.clone(),
             };
             let transport = self.inner.transport.as_ref();
-            let (lane, payload) = (Lane::Metadata, Bytes::new());
+            let lane = Lane::Metadata;
+            let payload = Bytes::new();
             match call(transport, node, lane, request, payload, CHANGE_WITHIN).await {
                 Ok((ChangeLayoutReply::Changed { version }, _)) => return Ok(version),
                 // During an upgrade, some nodes run a release that cannot parse the change.
@@ -477,7 +480,8 @@ impl Coordinator {
         request: C,
         payload: Bytes,
     ) -> Result<(C::Reply, Bytes), CallError> {
-        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
+        let request = request.into_request();
+        let deadline = self.inner.options.call_timeout;
         let timer = Timeline::current().and_then(|it| self.time(&request, Some(it)));
         let sent = (self.inner.transport).send(node, lane, request, payload, deadline);
         let reply = typed::<C>(sent.await);
@@ -504,7 +508,8 @@ impl Coordinator {
             return Some(tokio::spawn(Timeline::inherit(call)).abort_handle());
         }
 
-        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
+        let request = request.into_request();
+        let deadline = self.inner.options.call_timeout;
         let timer = Timeline::current().and_then(|it| self.time(&request, Some(it)));
         let done = Box::new(move |outcome| {
             let reply = typed::<C>(outcome);

@@ -62,7 +62,8 @@ impl Coordinator {
         copy: ChunkRef,
         owner: &ChunkOwner,
     ) -> Result<(), LinkFailure> {
-        let (slots, recipients) = (place.slots(), place.recipients());
+        let slots = place.slots();
+        let recipients = place.recipients();
         let are_enough = |members: &[Replica]| is_stored(place, slots.as_ref(), members);
         let mut unlinked: Vec<Replica> = recipients.iter().map(|(it, _)| *it).collect();
         // The members that have linked the chunk, or may still do so.
@@ -88,7 +89,8 @@ impl Coordinator {
             (request, Bytes::new())
         });
 
-        let (mut linked, until) = (Vec::new(), round_deadline());
+        let mut linked = Vec::new();
+        let until = round_deadline();
         while are_enough(&hopeful)
             && let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await
         {
@@ -122,7 +124,8 @@ impl Coordinator {
         if unlinked.is_empty() {
             return;
         }
-        let (coordinator, owner) = (self.clone(), owner.clone());
+        let coordinator = self.clone();
+        let owner = owner.clone();
         spawn_boxed(async move {
             while let Some((from, reply)) = answers.next().await {
                 if matches!(reply, Ok((LinkChunkReply::Linked, _))) {

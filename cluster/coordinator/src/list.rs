@@ -157,7 +157,8 @@ impl Coordinator {
         name: String,
         candidate: Candidate,
     ) -> BoxFuture<'a, Result<Option<Listed>, ReadError>> {
-        let (pages, view) = (pages.clone(), view.clone());
+        let pages = pages.clone();
+        let view = view.clone();
         Box::pin(async move {
             match candidate {
                 Candidate::Agreed(_) | Candidate::Live => Ok(known(query, name, candidate)),

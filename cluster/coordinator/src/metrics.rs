@@ -38,7 +38,8 @@ const DISK_CALLS: [(&str, &str); 3] = [
 
 pub(crate) fn disk_calls(node: &str, disk: DiskId, kind: &'static str, counts: [u64; 3]) {
     for ((name, _), count) in DISK_CALLS.into_iter().zip(counts) {
-        let (node, disk) = (node.to_owned(), disk.to_string());
+        let node = node.to_owned();
+        let disk = disk.to_string();
         counter!(name, "peer" => node, "disk" => disk, "kind" => kind).increment(count);
     }
 }

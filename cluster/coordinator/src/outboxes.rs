@@ -109,7 +109,8 @@ impl Coordinator {
     /// Returns `None` until the cluster has formed.
     #[boxed]
     pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
-        let (view, began_ms) = (self.view()?, self.environment().now_ms());
+        let view = self.view()?;
+        let began_ms = self.environment().now_ms();
         let layout = Arc::clone(&view.layout);
         let mut of_nodes = vec![Vec::new(); layout.nodes.len()];
         for disk in &layout.disks {
@@ -130,7 +131,8 @@ impl Coordinator {
             ));
         }
 
-        let (mut disks, mut answered) = (BTreeMap::new(), 0);
+        let mut disks = BTreeMap::new();
+        let mut answered = 0;
         let mut deadline = round_deadline();
         while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {
             let Ok(reply) = reply else { continue };

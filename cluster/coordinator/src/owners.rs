@@ -120,7 +120,8 @@ impl Coordinator {
             || !state.hidden().is_empty();
 
         // Look in the key's value first, and then in the version where an earlier search saw the owner.
-        let (mut named, mut sought) = (HashMap::new(), HashSet::new());
+        let mut named = HashMap::new();
+        let mut sought = HashSet::new();
         for owner in owners {
             let mut owned = self.named_by_value(state, owner).await?;
             if owned == Owned::Nothing && has_older {

@@ -44,7 +44,8 @@ impl Coordinator {
             age_s: 0,
             report,
         };
-        let (layout, mut faults) = (self.layout(), BTreeMap::new());
+        let layout = self.layout();
+        let mut faults = BTreeMap::new();
         let replies = self.ask_all_nodes(&ListProcessesRequest {}).await;
 
         let own = self.inner.gateway.get().cloned();

@@ -154,7 +154,8 @@ impl Coordinator {
                 && let Some(later) = follower.follow().await
                 && later.generation > proposal.bucket.generation
             {
-                (proposal.bucket, failure.why) = (later, None);
+                proposal.bucket = later;
+                failure.why = None;
                 proposal.budget.note_answers();
             }
             if let Some(error) = proposal.handle_failure(failure).await {
@@ -317,7 +318,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
     }
 
     fn split(&self) -> VoteSplit {
-        let (ballot, majority) = (self.proposer.ballot(), self.place.rule.size());
+        let ballot = self.proposer.ballot();
+        let majority = self.place.rule.size();
         VoteSplit::new(ballot, majority, self.retries, Instant::now())
     }
 
@@ -369,8 +371,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                     RowsFirst::Done(next) => step = next,
                     RowsFirst::DecideAgain => continue,
                     RowsFirst::Settle(next) => {
-                        (self.pending, new_value) = (PendingOutcome::Nothing, None);
-                        (settles_first, step) = (true, next);
+                        self.pending = PendingOutcome::Nothing;
+                        new_value = None;
+                        settles_first = true;
+                        step = next;
                     }
                 }
             }

@@ -52,7 +52,8 @@ impl Coordinator {
                     generation,
                     shards: claims.clone(),
                 };
-                let (coordinator, sender) = (self.clone(), sender.clone());
+                let coordinator = self.clone();
+                let sender = sender.clone();
                 spawn_boxed(async move {
                     let reply = coordinator
                         .call(node, Lane::Metadata, request, Bytes::new())

@@ -199,7 +199,8 @@ impl Coordinator {
         let _busy = self.inner.load.enter();
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let mut budget = RetryBudget::until(deadline);
-        let (mut has_split, mut is_retry) = (false, false);
+        let mut has_split = false;
+        let mut is_retry = false;
         let mut last_error = Cow::from("no majority answered in time");
         let mut body_from = if wants_body {
             BodyFrom::Nearest
@@ -227,7 +228,8 @@ impl Coordinator {
                         return Ok(row);
                     }
                     if need == BodyNeed::IfIntact {
-                        (wants_body, body_from) = (false, BodyFrom::Nobody);
+                        wants_body = false;
+                        body_from = BodyFrom::Nobody;
                         continue;
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
@@ -319,7 +321,9 @@ impl Coordinator {
             nearest,
         };
 
-        let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
+        let partition = place.partition;
+        let epoch = place.epoch;
+        let key = row.clone();
         let answers = self.fan_out_first(recipients, count, move |to| ReadRequest {
             to,
             partition,

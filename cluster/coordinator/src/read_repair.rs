@@ -135,7 +135,9 @@ impl Coordinator {
             return;
         };
 
-        let (coordinator, row, place) = (self.clone(), row.clone(), place.clone());
+        let coordinator = self.clone();
+        let row = row.clone();
+        let place = place.clone();
         spawn_boxed(async move {
             let permit = permit;
             while let Some((from, reply)) = round.answers.next().await {
@@ -161,7 +163,8 @@ impl Coordinator {
         if !self.inner.rechecks.begin(row) {
             return;
         }
-        let (coordinator, row) = (self.clone(), row.clone());
+        let coordinator = self.clone();
+        let row = row.clone();
         spawn_boxed(async move {
             let before = coordinator.survey(bucket, &row).await.map(|(_, now)| now);
             tokio::time::sleep(IN_FLIGHT).await;
@@ -194,7 +197,8 @@ impl Coordinator {
         if !self.inner.rechecks.begin(row) {
             return;
         }
-        let (coordinator, row) = (self.clone(), row.clone());
+        let coordinator = self.clone();
+        let row = row.clone();
         spawn_boxed(async move {
             if let Err(error) = coordinator.rewrite(bucket, &row, true).await {
                 debug!(%error, "cannot replace a damaged body yet; the next read tries again");

@@ -113,8 +113,9 @@ impl Coordinator {
     pub fn inline_max_of(&self, bucket: BucketRef) -> usize {
         let usual = self.inline_max();
         self.view().map_or(usual, |view| {
-            let (id, shards, mut limits) =
-                (bucket.id, bucket.shard_count, view.inline_limits.lock());
+            let id = bucket.id;
+            let shards = bucket.shard_count;
+            let mut limits = view.inline_limits.lock();
             if limits.len() >= CACHED_LIMITS_MAX {
                 limits.clear();
             }

@@ -69,7 +69,8 @@ impl Coordinator {
     /// Every second, reports the traced requests to the control nodes, and learns which queries their readers are watching.
     #[boxed]
     pub async fn report_traces(self) {
-        let (tracer, pulse) = (self.tracer(), Pulse::new(self.environment().now_ms()));
+        let tracer = self.tracer();
+        let pulse = Pulse::new(self.environment().now_ms());
         // The board that gets the requests of each watched query. There is only one, so that no reader sees a request twice.
         // `None` stands for this process's own board.
         let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
@@ -85,7 +86,8 @@ impl Coordinator {
             // Take what has been collected, and leave blank pages for the requests that finish meanwhile.
             let (mut pages, report) = {
                 let mut unsent = tracer.unsent.lock();
-                let (pages, kept) = (take(&mut unsent.pages), take(&mut unsent.kept));
+                let pages = take(&mut unsent.pages);
+                let kept = take(&mut unsent.kept);
                 let report = unsent.clone();
                 unsent.pages.extend(pages.iter().map(blank));
                 (pages, ReportTraceRequest { kept, ..report })

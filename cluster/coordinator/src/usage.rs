@@ -59,7 +59,8 @@ impl Coordinator {
             .map(|node| self.call(node.id, Lane::Metadata, request.clone(), Bytes::new()))
             .collect();
 
-        let (count, mut answered) = (asked.len(), 0);
+        let count = asked.len();
+        let mut answered = 0;
         let mut deadline = round_deadline();
         let mut said = UsageReports::new();
         while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {

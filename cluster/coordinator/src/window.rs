@@ -135,7 +135,8 @@ impl Window {
             return turn;
         }
         // Wait in a separate task, because a caller that stopped polling would hold up everyone behind it in the queue.
-        let (window, (mut sender, admitted)) = (Arc::clone(self), oneshot::channel());
+        let window = Arc::clone(self);
+        let (mut sender, admitted) = oneshot::channel();
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -161,7 +162,8 @@ impl Window {
     }
 
     fn admit(self: &Arc<Self>, weight: u32) -> Result<WindowPermit, Instant> {
-        let (weight, began) = (weight.into(), Instant::now());
+        let weight = weight.into();
+        let began = Instant::now();
         self.state
             .lock()
             .admit(weight, began, &self.is_link_congested)?;

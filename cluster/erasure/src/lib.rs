@@ -186,7 +186,8 @@ impl EncodedStripe {
     /// Gives each shard its id and digest. `id` may be the id of the chunk or of any of its fragments.
     fn into_fragments(self, id: ChunkId) -> Result<Vec<Fragment>, CodingError> {
         let id = PieceId::parse(id.0).ok_or(CodingError::NotCoded)?;
-        let (stripe, checksum) = (self.key, self.checksum());
+        let stripe = self.key;
+        let checksum = self.checksum();
         let fragments = self.shards.into_iter().map(|(index, Shard { data, mac })| {
             let seal = FragmentSeal {
                 stripe,

@@ -39,7 +39,8 @@ pub fn reconstruct(
     let mut ends: Vec<usize> = sources.iter().map(|(_, data)| data.len()).collect();
     ends.sort_unstable();
     ends.dedup();
-    let (shortest, longest) = (ends[0], ends[ends.len() - 1]);
+    let shortest = ends[0];
+    let longest = ends[ends.len() - 1];
     let zeros = vec![0; longest - shortest];
     let mut results: Vec<Buffer> = wanted
         .iter()

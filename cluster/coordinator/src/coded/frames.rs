@@ -17,7 +17,8 @@ pub(crate) fn open_parts(
     range: &Range<u32>,
     parts: Vec<Bytes>,
 ) -> Option<Vec<Bytes>> {
-    let (mut plain, mut start) = (Vec::new(), range.start);
+    let mut plain = Vec::new();
+    let mut start = range.start;
     for run in cut_between_frames(parts) {
         let frames = u32::try_from(run.len().div_ceil(SEALED_FRAME)).ok()?;
         let end = range.end.min((start / FRAME_BYTES + frames) * FRAME_BYTES);
@@ -29,7 +30,8 @@ pub(crate) fn open_parts(
 
 /// Regroups the bytes of `parts` so that no frame is split between two buffers.
 fn cut_between_frames(parts: Vec<Bytes>) -> Vec<Bytes> {
-    let (mut runs, mut spanning) = (Vec::new(), BytesMut::new());
+    let mut runs = Vec::new();
+    let mut spanning = BytesMut::new();
     let mut parts = parts.into_iter().peekable();
     while let Some(mut part) = parts.next() {
         if !spanning.is_empty() {

@@ -129,9 +129,11 @@ impl Coordinator {
     ) -> Result<Option<Reservation>, Vec<FetchFailure>> {
         let hedge = &self.inner.flows.of(read.chunk).hedge;
         let mut calls = FuturesUnordered::new();
-        let (mut failures, mut lacking) = (Vec::new(), Vec::new());
+        let mut failures = Vec::new();
+        let mut lacking = Vec::new();
         // The caller has reserved memory for the range, but decoding takes up to k times as much.
-        let (mut requested, mut memory) = (0, None);
+        let mut requested = 0;
+        let mut memory = None;
         let wanted = read.stored_range().len();
 
         while !plan.is_complete() {
@@ -142,7 +144,8 @@ impl Coordinator {
                     memory = Some(self.inner.memory.reserve_decoding(bytes).await);
                 }
                 calls.push(async move {
-                    let (began, id) = (Instant::now(), piece_id(read.chunk.id, source.held));
+                    let began = Instant::now();
+                    let id = piece_id(read.chunk.id, source.held);
                     let answer = self
                         .fetch_range(place, source.replica, id, range.clone(), bypasses_tls)
                         .await;
@@ -188,8 +191,10 @@ impl Coordinator {
         chunk: ChunkId,
         source: Source,
     ) -> Option<(Replica, Held)> {
-        let (to, id) = (source.replica, piece_id(chunk, source.held));
-        let (node, request) = (place.view.node(to)?, VerifyChunkRequest { to, id });
+        let to = source.replica;
+        let id = piece_id(chunk, source.held);
+        let node = place.view.node(to)?;
+        let request = VerifyChunkRequest { to, id };
         let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;
         let (reply, _) = reply
             .inspect_err(|error| warn!(%chunk, %node, %error, "cannot have a fragment verified"))

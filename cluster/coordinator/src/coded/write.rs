@@ -59,8 +59,9 @@ impl Coordinator {
         let mut plan = WritePlan::new(members, move |held: &[Holding]| rule.is_stored(held));
 
         let hedge = &self.inner.flows.of(outgoing.chunk).store_hedge;
-        let (began, mut calls, mut failure) =
-            (Instant::now(), JoinSet::new(), StoreFailure::default());
+        let began = Instant::now();
+        let mut calls = JoinSet::new();
+        let mut failure = StoreFailure::default();
         let mut was_late = false;
         loop {
             match plan.poll() {
@@ -154,7 +155,9 @@ impl Coordinator {
         if plan.missed().next().is_none() {
             return;
         }
-        let (coordinator, chunk, owner) = (self.clone(), outgoing.chunk, owner.clone());
+        let coordinator = self.clone();
+        let chunk = outgoing.chunk;
+        let owner = owner.clone();
         tokio::spawn(async move {
             // Count the whole chunk's length, because a data fragment shares the chunk's buffer and keeps it alive.
             if let Ok(_permit) = coordinator.inner.straggling.try_acquire_many(chunk.len) {

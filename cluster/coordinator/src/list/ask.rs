@@ -105,7 +105,8 @@ impl Coordinator {
 
         // Try the cheap way first, in which replicas compare rows. If that fails or is slow, ask all replicas for their rows.
         let mut compared = Box::pin(self.compared_page(bucket, query, list, size, &shards));
-        let (hedge, began) = (&self.inner.list_hedge, Instant::now());
+        let hedge = &self.inner.list_hedge;
+        let began = Instant::now();
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
         // Only clients' listings fall back when they are slow. A background job's request may just be queued at the node, which
         // does not mean that the disk is slow.
@@ -138,7 +139,8 @@ impl Coordinator {
         let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
         for ((node, disk), mut claims) in claims_by_disk(shards) {
             let mut request = size.request(list, &claims);
-            let (coordinator, sender) = (self.clone(), sender.clone());
+            let coordinator = self.clone();
+            let sender = sender.clone();
             spawn_boxed(Timeline::inherit(async move {
                 let mut behind = None;
                 loop {

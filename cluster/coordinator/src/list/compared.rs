@@ -72,7 +72,8 @@ impl Coordinator {
                 add(of_shard, entry);
             }
         }
-        let (all, bound) = (&shown, &up_to);
+        let all = &shown;
+        let bound = &up_to;
         let compared = join_all(plan.compare.iter().map(|asked| async move {
             let digest =
                 |claim: &ShardClaim| all.get(usize::from(claim.shard.0)).map(Shown::digest);

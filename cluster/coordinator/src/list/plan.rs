@@ -121,7 +121,8 @@ fn choose(
 ) -> Vec<NodeRequest> {
     let shard_count =
         |offer: &NodeRequest| offer.claims.chunk_by(|a, b| a.shard == b.shard).count();
-    let (mut offers, mut chosen) = (offers.to_vec(), Vec::<NodeRequest>::new());
+    let mut offers = offers.to_vec();
+    let mut chosen = Vec::<NodeRequest>::new();
     loop {
         // Only the shards of the last pick need checking again.
         let is_unchanged = |shard| {

@@ -41,7 +41,8 @@ impl Cut<'_> {
         let ListedVersion::Version(found) = &mut listed else {
             return false;
         };
-        let (key, stamp) = (&found.key, found.stamp);
+        let key = &found.key;
+        let stamp = found.stamp;
         if self.rest_of(key).is_some() {
             return false;
         }
@@ -49,7 +50,8 @@ impl Cut<'_> {
             self.run_start = stamp.run_start.map(|id| (key.clone(), id));
             return true;
         }
-        (self.found, found.is_latest) = (Some(key.clone()), true);
+        self.found = Some(key.clone());
+        found.is_latest = true;
         if found.object.is_some() {
             let folder = self.folder(key).map(str::to_owned);
             self.entries
@@ -111,11 +113,14 @@ impl Coordinator {
         state: &KeyState,
         snapshot: Generation,
     ) -> Result<Option<Ballot>, ReadError> {
-        let (bucket, hidden) = (bucket.with_hidden(), state.hidden().held_by(snapshot));
+        let bucket = bucket.with_hidden();
+        let hidden = state.hidden().held_by(snapshot);
         let Some(newest) = state.versions().newest else {
             return Ok(hidden);
         };
-        let (mut id, mut stamp, mut limit) = (newest.id, state.stamp(), 1);
+        let mut id = newest.id;
+        let mut stamp = state.stamp();
+        let mut limit = 1;
         while !stamp.existed_at(snapshot) {
             let below = stamp.run_start.unwrap_or(id);
             let older = self.older_versions(bucket, key, below, limit).await?;
@@ -123,7 +128,8 @@ impl Coordinator {
             let Some(next) = shown.or(older.last()) else {
                 return Ok(hidden);
             };
-            (id, stamp) = (next.version.id, next.stamp);
+            id = next.version.id;
+            stamp = next.stamp;
             limit = (limit * 4).min(self.scan_page());
         }
         Ok(hidden.max(Some(id)))

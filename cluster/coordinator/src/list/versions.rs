@@ -308,10 +308,12 @@ impl Page<'_> {
     /// current one.
     fn take(&mut self, row: ObjectKey, mut found: LiveRow) {
         let (key, older) = row.split();
-        let (newest, stamp) = (found.summary.versions.newest, found.summary.stamp);
+        let newest = found.summary.versions.newest;
+        let stamp = found.summary.stamp;
         let original_id = found.summary.original_id.take();
         let folded = common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref());
-        let (key, folded) = (key.to_owned(), folded.map(str::to_owned));
+        let key = key.to_owned();
+        let folded = folded.map(str::to_owned);
         if older.is_none() {
             self.key = Some((row, found.summary));
         }

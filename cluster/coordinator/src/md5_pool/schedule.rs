@@ -68,7 +68,8 @@ impl Schedule {
             md5: Some(md5),
             ..Stream::default()
         };
-        (self.spread, self.next_id) = (spread, self.next_id + 1);
+        self.spread = spread;
+        self.next_id += 1;
         self.streams.insert(self.next_id, stream);
         self.next_id
     }

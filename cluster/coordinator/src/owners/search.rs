@@ -77,7 +77,8 @@ impl Coordinator {
         key: &ObjectKey,
         owners: &HashSet<BodyOwner>,
     ) -> Result<HashMap<BodyOwner, Ballot>, ReadError> {
-        let (bucket, limit) = (bucket.with_hidden(), self.scan_page());
+        let bucket = bucket.with_hidden();
+        let limit = self.scan_page();
         let mut found = HashMap::new();
         let born = owners.iter().filter_map(birth_of).max();
         if let Some(born) = born {

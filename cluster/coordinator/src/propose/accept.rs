@@ -31,8 +31,10 @@ impl<S: RegisterState> Proposal<'_, S> {
         claim: Claim,
         encoded: &EncodedValue,
     ) -> Answers<AcceptReply> {
-        let (partition, recipients) = (self.place.partition, self.place.recipients());
-        let (coordinator, bucket) = (self.coordinator.clone(), self.bucket);
+        let partition = self.place.partition;
+        let recipients = self.place.recipients();
+        let coordinator = self.coordinator.clone();
+        let bucket = self.bucket;
         let missed = Arc::new(row.clone());
         let unrefused = self
             .unresolved
@@ -86,7 +88,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
         let mut answers = self.send_accept(self.row, claim, &encoded);
 
-        let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
+        let mut deadline = self.attempt_deadline();
+        let mut split = self.split();
         // Set once full disks or an object lock rule out a majority. We then wait only to learn whether any replica accepted.
         let mut failed: Option<Step> = None;
         loop {

@@ -125,7 +125,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             // Rows are only ever written together with a value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
             Change::ReadRows(wanted) => {
-                (self.wanted, self.has_read_rows) = (wanted, true);
+                self.wanted = wanted;
+                self.has_read_rows = true;
                 Ok((Step::Decide, None))
             }
             Change::Refuse(()) => {

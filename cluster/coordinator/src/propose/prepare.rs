@@ -16,7 +16,8 @@ impl<S: RegisterState> Proposal<'_, S> {
     /// Sends the Prepare, and feeds the answers to the proposer until it knows the next step.
     pub(super) async fn prepare(&mut self, reached: &mut Reachability) -> Step {
         let claim = self.claim(self.identity.is_none());
-        let (partition, key) = (self.place.partition, self.row.clone());
+        let partition = self.place.partition;
+        let key = self.row.clone();
         let request = move |to| PrepareRequest {
             to,
             partition,
@@ -38,7 +39,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                 }),
         };
 
-        let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
+        let mut deadline = self.attempt_deadline();
+        let mut split = self.split();
         let mut is_too_low = false;
         loop {
             // A replica wants a higher ballot, and we know which one satisfies a majority. Retrying with that ballot is quicker

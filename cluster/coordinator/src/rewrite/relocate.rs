@@ -71,10 +71,8 @@ impl Coordinator {
             }));
         }
 
-        let (chunks, home) = (
-            self.data_chunks(&head.body, head.size).await?,
-            layout.home_for(class),
-        );
+        let chunks = self.data_chunks(&head.body, head.size).await?;
+        let home = layout.home_for(class);
         let misplaced = chunks
             .iter()
             .find(|it| ChunkHome::of_chunk(it.id.0) != home);
@@ -128,7 +126,8 @@ fn describe(layout: &Layout, id: ChunkId) -> String {
 }
 
 fn disk_bytes(layout: &Layout, id: ChunkId, len: u32) -> u64 {
-    let (partition, len) = (layout.chunk_placement().partition_of(id.0), u64::from(len));
+    let partition = layout.chunk_placement().partition_of(id.0);
+    let len = u64::from(len);
     match (code_of(layout, id), layout.code_of(partition)) {
         (Some(code), _) => len * code.width() as u64 / code.k() as u64,
         (None, Some(code)) => len * (code.m() as u64 + 1),

@@ -70,7 +70,8 @@ impl BodySwap<'_> {
             return Err("a rewrite must replace all chunks, or keep all with their owner");
         }
 
-        let (old, new) = (self.old.tiered(), self.new.tiered());
+        let old = self.old.tiered();
+        let new = self.new.tiered();
         let is_valid = if self.keeps_bytes() {
             old == new
         } else {

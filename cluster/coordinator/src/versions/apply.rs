@@ -70,7 +70,8 @@ impl Coordinator {
         mut operation: OperationContext,
         decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
     ) -> Result<Edited<R>, WriteError> {
-        let (mut listed, mut limits) = (None, SEARCH_LIMITS.into_iter());
+        let mut listed = None;
+        let mut limits = SEARCH_LIMITS.into_iter();
         loop {
             let proposal =
                 self.propose_edit(bucket, follower, key, &operation, listed.as_ref(), &decide);
@@ -80,7 +81,8 @@ impl Coordinator {
             };
             // Search between two proposals, and extend the deadline. A search through many tombstones must neither block other
             // writes to the key nor use up the operation's time.
-            let (began, limit) = (Instant::now(), limits.next().ok_or(WriteError::Conflict)?);
+            let began = Instant::now();
+            let limit = limits.next().ok_or(WriteError::Conflict)?;
             listed = Some(self.ids_below(bucket, key, search, limit).await?);
             operation.deadline += began.elapsed();
         }
@@ -162,7 +164,8 @@ impl Coordinator {
         listed: Option<&IdsBelow>,
         decide: &(impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Sync),
     ) -> Result<Result<Edited<R>, Search>, WriteError> {
-        let (mut attempts, mut was_in_place) = (BTreeMap::new(), false);
+        let mut attempts = BTreeMap::new();
+        let mut was_in_place = false;
         let current = || {
             let followed = follower.and_then(BucketFollower::followed);
             followed.unwrap_or_else(|| (bucket, operation.snapshots.clone()))
@@ -170,7 +173,8 @@ impl Coordinator {
 
         let change = |seen: Seen<'_, KeyState>| {
             let (bucket, snapshots) = current();
-            let (ballot, may_override) = (seen.ballot, self.may_override(seen.state));
+            let ballot = seen.ballot;
+            let may_override = self.may_override(seen.state);
             let context = EditContext {
                 key,
                 now_ms: self.environment().now_ms(),
@@ -284,7 +288,8 @@ impl Coordinator {
         state: &KeyState,
         removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
     ) {
-        let (has_rows, has_versions) = (is_untidy(state), state.versions().newest.is_some());
+        let has_rows = is_untidy(state);
+        let has_versions = state.versions().newest.is_some();
         for (id, head) in removed {
             let Some(head) = head else { continue };
             self.delete_replaced(&head);
@@ -295,7 +300,8 @@ impl Coordinator {
         }
 
         if has_rows && !has_versions {
-            let (coordinator, key) = (self.clone(), key.clone());
+            let coordinator = self.clone();
+            let key = key.clone();
             spawn_boxed(async move {
                 if let Err(error) = coordinator.tidy_key(bucket, &key).await {
                     tracing::debug!(%error, "cannot remove a key without versions; garbage collection will");

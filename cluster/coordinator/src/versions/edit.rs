@@ -218,10 +218,8 @@ impl<'a> VersionEdit<'a> {
 
         // Let the replication state grow even on full disks. Lifecycle rules free space, but they expire an older version only
         // once its replication is recorded.
-        let (old, exempt) = (
-            before.head.as_deref(),
-            Some(ExtensionTag::REPLICATION_STATE),
-        );
+        let old = before.head.as_deref();
+        let exempt = Some(ExtensionTag::REPLICATION_STATE);
         self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head, exempt));
         let differs = after.head != before.head;
         if differs {
@@ -250,7 +248,8 @@ impl<'a> VersionEdit<'a> {
     /// Reserves the row `id` for a version that is about to be inserted. Until then, the row does not count as a version. A key
     /// has only one reservation, so the row of an earlier one is removed.
     pub fn reserve(&mut self, id: Ballot) {
-        let (mut merges, mut overrides) = (self.state.merges(), self.state.overrides());
+        let mut merges = self.state.merges();
+        let mut overrides = self.state.overrides();
         if let Some(abandoned) = merges.reserved.replace(id).filter(|it| *it != id) {
             overrides.remove(abandoned);
         }
@@ -261,10 +260,8 @@ impl<'a> VersionEdit<'a> {
 
     /// Replaces what the key records about its copies in other stores, unless it has no versions.
     pub fn set_copy_cursors(&mut self, encoded: Vec<u8>) {
-        let (tag, has_versions) = (
-            ExtensionTag::COPY_CURSORS,
-            self.state.versions().newest.is_some(),
-        );
+        let tag = ExtensionTag::COPY_CURSORS;
+        let has_versions = self.state.versions().newest.is_some();
         if has_versions && self.state.extensions.bytes(tag) != Some(encoded.as_slice()) {
             self.state.extensions.set_bytes(tag, Some(encoded));
             self.is_changed = true;
@@ -322,7 +319,8 @@ impl<'a> VersionEdit<'a> {
 
         let earlier = self.seen.state.map(KeyState::removed_versions);
         let earlier = earlier.unwrap_or_default();
-        let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
+        let versions = self.state.versions();
+        let mut overrides = self.state.overrides();
         for id in &earlier {
             self.rows.push(tombstone(self.context.key, *id));
             overrides.forget(*id);

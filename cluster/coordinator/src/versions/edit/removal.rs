@@ -69,14 +69,16 @@ impl VersionEdit<'_> {
 
         // If the newest version goes, the next older one moves into the key's value.
         self.state.record_removal(&version, self.context.now_ms);
-        let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
+        let versions = self.state.versions();
+        let mut overrides = self.state.overrides();
         let mut merges = self.state.merges();
         let (promoted, predecessor) = if self.is_newest(id) {
             let next = self.second_newest()?.unwrap_or_default();
             if let (Some(_), Some(replica)) = (version.origin(), version.original_id()) {
                 merges.withdraw(replica);
             }
-            let (promoted, predecessor) = (next.versions().newest, next.predecessor());
+            let promoted = next.versions().newest;
+            let predecessor = next.predecessor();
             let body = promoted.map(|it| self.body_of(it.id, &next)).transpose()?;
             self.body = body.map_or(InlineBody::None, InlineBody::New);
             self.state.set_original_id(next.original_id());
@@ -129,7 +131,8 @@ impl VersionEdit<'_> {
     /// # Errors
     /// [`Missing`] if the version's row has not been read yet.
     pub fn free(&mut self, id: Ballot) -> Result<Option<u64>, Missing> {
-        let (mut hidden, mut overrides) = (self.state.hidden(), self.state.overrides());
+        let mut hidden = self.state.hidden();
+        let mut overrides = self.state.overrides();
         if (hidden.stamp(id)).is_none_or(|it| self.holder(id, it).is_some()) {
             return Ok(None);
         }
@@ -157,11 +160,13 @@ impl VersionEdit<'_> {
     /// Returns the oldest snapshot that holds a version. A snapshot that holds a newer hidden version shows that instead, and
     /// does not count. If the operation's list of snapshots is outdated, assumes that the latest snapshot holds the version.
     fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
-        let (snapshots, latest) = (self.context.snapshots, self.context.latest_snapshot);
+        let snapshots = self.context.snapshots;
+        let latest = self.context.latest_snapshot;
         if snapshots.last().copied() != latest {
             return latest;
         }
-        let (hidden, all) = (self.state.hidden(), snapshots.iter().copied());
+        let hidden = self.state.hidden();
+        let all = snapshots.iter().copied();
         stamp.holder(all.filter(|it| hidden.held_by(*it) <= Some(id)))
     }
 
