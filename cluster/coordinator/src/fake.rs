@@ -88,6 +88,7 @@ impl FakeCluster {
         environment: Environment,
         options: CoordinatorOptions,
     ) -> (Self, Coordinator, watch::Sender<Option<Arc<Layout>>>) {
+        ringfort_ring::invariant::enable();
         let cluster = Self {
             nodes: Arc::default(),
             link: Arc::default(),

@@ -9,6 +9,7 @@ use super::Coordinator;
 use super::view::Place;
 use bytes::Bytes;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::invariant;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::Call;
@@ -208,6 +209,16 @@ impl Coordinator {
                 distance,
             )
         });
+
+        let is_quorum = |asked: &[(Replica, NodeId)]| {
+            place
+                .rule
+                .holds(|member| asked.iter().any(|(replica, _)| *replica == member))
+        };
+        invariant!(
+            count == all || is_quorum(&recipients[..count]),
+            "a round that leaves replicas out still asks a majority"
+        );
         (recipients, count)
     }
 

@@ -28,6 +28,7 @@ use lookup::Lookups;
 use outcome::{AttemptError, Reachability, SentValue};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::invariant;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::operations::OperationRecord;
@@ -332,6 +333,13 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         self.remember_sent_value();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
+        // A damaged replica may demand the highest possible time, which no ballot can exceed.
+        invariant!(
+            self.proposer.first_accept().is_none()
+                || ballot > self.proposer.ballot()
+                || self.past.time == Timestamp::MAX,
+            "once an operation has sent an Accept, its ballots only rise"
+        );
         self.proposer.start_in(self.place.rule.clone(), ballot);
 
         // Prepare: collect a majority's promises, and with them the current value.

@@ -13,6 +13,7 @@ use crate::hedge::PATIENCE_MIN;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::invariant;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
@@ -297,7 +298,12 @@ impl Coordinator {
         };
         self.repair_later(bucket, row, place, round);
 
-        ReadOutcome::Agreed(AgreedValue::from_rows(ballot, replies.rows))
+        let agreed = AgreedValue::from_rows(ballot, replies.rows);
+        invariant!(
+            place.rule.holds(|member| agreed.holders.contains(&member)),
+            "a read returns only a value that a majority holds"
+        );
+        ReadOutcome::Agreed(agreed)
     }
 
     /// Sends the requests of one round. Returns their pending answers, and which replicas were asked for the inline body.

@@ -1,9 +1,10 @@
 //! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
 
 use super::outcome::{Reachability, is_full};
-use super::{EncodedValue, Proposal, STRAGGLER};
+use super::{EncodedValue, PendingOutcome, Proposal, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
+use ringfort_ring::invariant;
 use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::proposer::{Step, Value};
 use ringfort_types::id::RowKey;
@@ -60,7 +61,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                     // A refusal usually means that a higher round is in progress, which writes to all replicas.
                     Ok((AcceptReply::Refused(refusal), _)) => {
                         if let Some(unrefused) = &unrefused {
-                            unrefused.fetch_sub(1, Ordering::Relaxed);
+                            let before = unrefused.fetch_sub(1, Ordering::Relaxed);
+                            invariant!(before > 0, "each member refuses an Accept at most once");
                         }
                         matches!(refusal.reason, Reason::Horizon | Reason::Locked)
                     }
@@ -82,6 +84,19 @@ impl<S: RegisterState> Proposal<'_, S> {
         reached: &mut Reachability,
     ) -> Step {
         let claim = self.claim(value == Value::New && !self.needs_reserve(&encoded));
+        invariant!(
+            self.shown
+                .as_ref()
+                .is_some_and(|shown| shown.accepted < claim.ballot),
+            "an Accept's ballot exceeds that of the value which it builds on"
+        );
+        invariant!(
+            value == Value::Same
+                || (self.proposer.first_accept().is_some()
+                    && matches!(self.pending, PendingOutcome::Write { .. })),
+            "a new value is recorded as possibly applied before it is sent"
+        );
+
         if value == Value::New {
             self.unresolved
                 .add(claim.ballot, self.place.rule.members().len());

@@ -5,6 +5,7 @@ use super::{PendingOutcome, Proposal};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::{Clock, Timestamp};
+use ringfort_ring::invariant;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::operations::OperationRecord;
@@ -87,9 +88,15 @@ impl<S: RegisterState> Proposal<'_, S> {
                 state: S::default(),
                 replaced: None,
             }),
-            (_, _) => Err(WriteError::OutcomeUnknown(
-                Obstacle::Contention.record() + ", and no record of an earlier attempt remains",
-            )),
+            (_, _) => {
+                invariant!(
+                    outcome == Outcome::Unknown,
+                    "the proposer's outcome, {outcome:?}, matches the operation's decision"
+                );
+                Err(WriteError::OutcomeUnknown(
+                    Obstacle::Contention.record() + ", and no record of an earlier attempt remains",
+                ))
+            }
         }
     }
 
