@@ -291,6 +291,7 @@ impl Coordinator {
                     .chunk_missed(replica, chunk, &missed);
             }
         };
+
         if is_sealed {
             let sealed = |to| (StoreSealedChunkRequest(request(to)), data.clone());
             self.fan_out_watched(Lane::Chunks, recipients, sealed, watch)

@@ -174,6 +174,7 @@ impl Coordinator {
                 answer: Vec::new(),
             }
         };
+
         let operation = OperationContext {
             is_recorded: false,
             ..self.operation(None)

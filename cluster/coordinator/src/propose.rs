@@ -107,6 +107,7 @@ impl Coordinator {
     {
         let mut refusal = None;
         let mut decide = |seen: Seen<'_, S>| move_refusal(decide(seen), &mut refusal);
+
         Ok(
             match S::run_proposal(self, bucket, follower, row, operation, &mut decide).await? {
                 Proposed::Written {

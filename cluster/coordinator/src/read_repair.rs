@@ -215,6 +215,7 @@ impl Coordinator {
             let request = place.read_request(to, bucket, row, false);
             (request, bytes::Bytes::new())
         });
+
         let mut survey = Survey {
             reader: Reader::new(place.rule.clone()),
             highest: Ballot::ZERO,

@@ -155,6 +155,7 @@ impl Coordinator {
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let walk = self.walk_snapshot(bucket, &query, snapshot, Some(deadline));
         let (entries, end) = walk.await?;
+
         let entries = entries.into_iter().filter_map(|entry| match entry {
             ListedVersion::Version(FoundVersion { key, object, .. }) => {
                 object.map(|(summary, _)| Listed::Object { key, summary })
