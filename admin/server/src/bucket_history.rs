@@ -25,8 +25,8 @@ pub(crate) async fn diff(
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(&name).await?;
         check_listing(&state, &caller, &bucket, range)?;
-        let moments = moments(&bucket, &query)?;
-        if let Some(page) = settled(state.objects().diff_page(&bucket, moments, range).await)? {
+        let (from, to) = moments(&bucket, &query)?;
+        if let Some(page) = settled(state.objects().diff_page(&bucket, from, to, range).await)? {
             return Ok(page);
         }
     }

@@ -211,7 +211,8 @@ async fn transfer(
 pub(crate) async fn hash_body(
     body: &mut BodyStream,
     rest: &mut Bytes,
-    (mut left, mut decoder): (u64, Box<PayloadReader>),
+    mut left: u64,
+    mut decoder: Box<PayloadReader>,
 ) -> Result<BodyDigests, OperationError> {
     while left > 0 {
         let (mut pieces, mut length) = (Vec::new(), 0);

@@ -24,7 +24,7 @@ use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
 /// The inputs of a mutation in one round of its proposal: the register's current value, and what the write is checked against.
-pub(crate) struct Round<'a, S> {
+pub(crate) struct CommitRound<'a, S> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) row: &'a RowKey,
     pub(crate) seen: &'a Seen<'a, S>,
@@ -51,7 +51,7 @@ pub(crate) trait Mutation: Send + Sync {
     /// A proposal may take several rounds and calls this in each, so its only side effect may be to reserve quota.
     fn apply<R>(
         &self,
-        round: &Round<'_, Self::State>,
+        round: &CommitRound<'_, Self::State>,
     ) -> Result<Option<Change<Self::State, R>>, S3Error>;
 
     /// Adapts the mutation to its bucket's new settings. Fails with `BucketChanged` if the caller has to start over.
@@ -216,7 +216,7 @@ impl ObjectHandle<'_> {
             };
             let recorder = object.recorder();
             let decide = |seen: Seen<'_, M::State>| {
-                let round = Round {
+                let round = CommitRound {
                     bucket,
                     row,
                     seen: &seen,

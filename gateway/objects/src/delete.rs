@@ -62,6 +62,14 @@ impl ResolvedRemoval<'_> {
     }
 }
 
+/// How a removal treats protected versions.
+pub(crate) struct RemovalRights {
+    /// Whether it may remove a version under governance retention.
+    pub(crate) bypasses_governance: bool,
+    /// What to do with a version that a snapshot holds.
+    pub(crate) if_held: IfHeld,
+}
+
 type RemovalResult = Result<DeleteResult, S3Error>;
 
 impl ObjectHandle<'_> {
@@ -83,7 +91,10 @@ impl ObjectHandle<'_> {
         };
 
         if self.bucket.versioning != Versioning::Unversioned {
-            let rights = (bypasses_governance, IfHeld::Refuse);
+            let rights = RemovalRights {
+                bypasses_governance,
+                if_held: IfHeld::Refuse,
+            };
             return self
                 .remove_one(version, condition, rights, invocation)
                 .await;
@@ -112,7 +123,10 @@ impl ObjectHandle<'_> {
         removals: &[VersionRemoval],
         bypasses_governance: bool,
     ) -> Result<Vec<RemovalResult>, OperationError> {
-        let rights = (bypasses_governance, IfHeld::Refuse);
+        let rights = RemovalRights {
+            bypasses_governance,
+            if_held: IfHeld::Refuse,
+        };
         self.commit_removals(removals, &WriteCondition::None, rights, None)
             .await
     }
@@ -122,7 +136,7 @@ impl ObjectHandle<'_> {
         &self,
         version: &VersionId,
         condition: &WriteCondition,
-        rights: (bool, IfHeld),
+        rights: RemovalRights,
         invocation: Option<InvocationDigest>,
     ) -> Result<DeleteResult, OperationError> {
         let removals = [VersionRemoval {
@@ -165,7 +179,7 @@ impl ObjectHandle<'_> {
         &self,
         removals: &[VersionRemoval],
         condition: &WriteCondition,
-        (bypasses_governance, if_held): (bool, IfHeld),
+        rights: RemovalRights,
         invocation: Option<InvocationDigest>,
     ) -> Result<Vec<RemovalResult>, OperationError> {
         let lookups: Vec<_> = removals
@@ -180,17 +194,17 @@ impl ObjectHandle<'_> {
             .collect();
 
         let operation = OperationContext {
-            bypasses_governance,
+            bypasses_governance: rights.bypasses_governance,
             ..self.coordinator().operation(invocation)
         };
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
-            if if_held == IfHeld::Hide {
+            if rights.if_held == IfHeld::Hide {
                 // Also free hidden versions that no snapshot needs any more. That keeps a key at about one hidden version per
                 // snapshot, however rarely lifecycle passes run.
                 self.free_some(edit)?;
             }
-            remove_all(edit, self, &resolved[..count], if_held)
+            remove_all(edit, self, &resolved[..count], rights.if_held)
         });
 
         let results = match edited.await? {

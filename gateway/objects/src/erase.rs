@@ -1,6 +1,7 @@
 //! Deletes versions that a snapshot still holds. Such a version is hidden from the bucket at once, and freed when no snapshot
 //! holds it any more (docs/internals/design/snapshots.md).
 
+use crate::delete::RemovalRights;
 use crate::{DeleteResult, ObjectHandle};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, IfHeld, Missing, VersionEdit};
@@ -25,8 +26,11 @@ impl ObjectHandle<'_> {
                 return deleted;
             }
         }
-        let removing = self.remove_one(id, condition, (false, IfHeld::Hide), None);
-        removing.await
+        let rights = RemovalRights {
+            bypasses_governance: false,
+            if_held: IfHeld::Hide,
+        };
+        self.remove_one(id, condition, rights, None).await
     }
 
     /// Frees the hidden versions that no snapshot or recovery holds. Returns their sizes.

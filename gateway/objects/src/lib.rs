@@ -61,7 +61,7 @@ pub use put::{PutOptions, SourceObject};
 pub use receipt::{PutResult, WriteReceipt};
 
 use actor::SystemFor;
-use commit::{CommitResult, Mutation, PendingChunks, Round};
+use commit::{CommitResult, CommitRound, Mutation, PendingChunks};
 use mutation::NewObject;
 
 /// How many times an operation starts over because its bucket or its key changed under it.

@@ -5,7 +5,7 @@
 use crate::multipart::Completion;
 use crate::multipart::state::{ended_between, trim_ended, unchanged_body, uploads_fit};
 use crate::quota::{UsageDelta, freed_usage};
-use crate::{CommitOutcome, Mutation, ObjectHandle, PendingPut, Round, WriteReceipt};
+use crate::{CommitOutcome, CommitRound, Mutation, ObjectHandle, PendingPut, WriteReceipt};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, behind_rows};
@@ -39,6 +39,15 @@ impl NewObject {
     }
 }
 
+/// Where a new version comes from. The default describes a version that a client has written here.
+#[derive(Default)]
+pub(crate) struct Provenance<'a> {
+    /// The version's id in the store that it was copied from.
+    pub(crate) original_id: Option<&'a str>,
+    /// The sites that the version must not be replicated back to.
+    pub(crate) origin: Option<&'a Origin>,
+}
+
 /// Decides, from the value that a proposal has just read, whether to remove an object or an upload.
 pub type RemovalFilter<'a, T> = &'a (dyn Fn(&T, &Seen<'_, KeyState>) -> bool + Sync);
 
@@ -69,7 +78,7 @@ impl Mutation for KeyMutation<'_> {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
         match self {
@@ -141,7 +150,7 @@ impl Mutation for KeyMutation<'_> {
     }
 }
 
-impl Round<'_, KeyState> {
+impl CommitRound<'_, KeyState> {
     pub(crate) fn put<R>(
         &self,
         mut state: KeyState,
@@ -163,7 +172,13 @@ impl Round<'_, KeyState> {
         }
         let answer = WriteReceipt::of(&head).encode();
         state.head = Some(head);
-        Ok(self.push_version(state, (version, None, None), object.inline_body(), answer))
+        Ok(self.push_version(
+            state,
+            version,
+            Provenance::default(),
+            object.inline_body(),
+            answer,
+        ))
     }
 
     fn complete<R>(
@@ -221,7 +236,11 @@ impl Round<'_, KeyState> {
         }
         Ok(Some(self.push_version(
             state,
-            (self.new_version(), None, origin),
+            self.new_version(),
+            Provenance {
+                original_id: None,
+                origin,
+            },
             InlineBody::None,
             Vec::new(),
         )))
@@ -295,7 +314,8 @@ impl Round<'_, KeyState> {
     pub(crate) fn push_version<R>(
         &self,
         mut state: KeyState,
-        (version, original_id, origin): (Version, Option<&str>, Option<&Origin>),
+        version: Version,
+        provenance: Provenance<'_>,
         body: InlineBody,
         answer: Vec<u8>,
     ) -> Change<KeyState, R> {
@@ -314,8 +334,8 @@ impl Round<'_, KeyState> {
         state.set_versions(change.next);
         state.set_predecessor(Some(before.predecessor_for(version)));
         state.record_write(before, version);
-        state.set_original_id(original_id);
-        state.set_origin(origin);
+        state.set_original_id(provenance.original_id);
+        state.set_origin(provenance.origin);
 
         behind_rows(
             self.row,

@@ -58,6 +58,18 @@ pub struct SourceObject {
     pub version: ObjectVersion,
 }
 
+/// The result of the first half of a PUT or a copy: a body that is stored, and ready for `commit_object`.
+struct TransferredBody {
+    /// The operation that owns the body's chunks.
+    id: OperationId,
+    written: WrittenBody,
+    cipher: BodyCipher,
+    /// Whether the body is a copy that shares its source's data key.
+    is_key_shared: bool,
+    /// Identifies the content when recognising retries. If `None`, the body's MD5 is used.
+    content: Option<String>,
+}
+
 impl ObjectHandle<'_> {
     /// Stores a body and makes it the current version. `decoder` verifies the body. Pass [`PayloadReader::plain`] to check only
     /// its length.
@@ -73,6 +85,7 @@ impl ObjectHandle<'_> {
         }
         self.precheck_object_quota(decoder.length().saturating_sub(options.length_slack))
             .await?;
+
         let cipher = self.new_cipher(&options.encryption, None).await?;
         let id = self.coordinator().operation(None).id;
         let body_options = BodyOptions {
@@ -81,8 +94,15 @@ impl ObjectHandle<'_> {
             key: cipher.key.clone(),
         };
         let written = self.write_body(body_options, source, decoder).await?;
-        self.commit_object(id, options, (cipher, false), written, None)
-            .await
+
+        let transferred = TransferredBody {
+            id,
+            written,
+            cipher,
+            is_key_shared: false,
+            content: None,
+        };
+        self.commit_object(options, transferred).await
     }
 
     /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
@@ -131,10 +151,17 @@ impl ObjectHandle<'_> {
             key: cipher.key.clone(),
         };
         let written = self
-            .copy_body(body_options, (source, links), 0..head.size, checksum)
+            .copy_body(body_options, source, links, 0..head.size, checksum)
             .await?;
-        self.commit_object(id, options, (cipher, is_key_shared), written, content)
-            .await
+
+        let transferred = TransferredBody {
+            id,
+            written,
+            cipher,
+            is_key_shared,
+            content,
+        };
+        self.commit_object(options, transferred).await
     }
 
     /// Refuses a write early if its condition is already false. A write that passes is checked again by the commit.
@@ -215,16 +242,20 @@ impl ObjectHandle<'_> {
             .digest()
     }
 
+    /// Builds the object around a stored body, and commits it as the current version.
     #[boxed]
     async fn commit_object(
         &self,
-        id: OperationId,
         options: PutOptions,
-        (cipher, is_key_shared): (BodyCipher, bool),
-        written: WrittenBody,
-        content: Option<String>,
+        transferred: TransferredBody,
     ) -> Result<PutResult, OperationError> {
-        let (WrittenBody { body, digests }, owner) = (written, BodyOwner::Operation(id));
+        let TransferredBody {
+            id,
+            written: WrittenBody { body, digests },
+            cipher,
+            is_key_shared,
+            content,
+        } = transferred;
         let (list, inline) = body.place().await?;
         let content = content.unwrap_or_else(|| hex::encode(digests.md5));
         let invocation = self.put_invocation(&options, &content, digests.size);
@@ -236,7 +267,7 @@ impl ObjectHandle<'_> {
 
         let head = ObjectHead {
             version: Ballot::ZERO,
-            owner,
+            owner: BodyOwner::Operation(id),
             modified_ms: 0,
             size: digests.size,
             etag: String::new(),

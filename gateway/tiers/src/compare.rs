@@ -270,7 +270,7 @@ async fn open_and_list(
         };
         let name = body.entry.name;
         let keys = folders
-            .entry(client.folder((name.cluster, name.era)))
+            .entry(client.folder(name.cluster, name.era))
             .or_default();
         keys.extend(
             remote

@@ -79,7 +79,8 @@ impl Tiers {
         client: &Arc<TierClient>,
         after: &str,
     ) -> Result<(u64, Option<String>), OperationError> {
-        let folder = client.folder(self.incarnation()?);
+        let (cluster, era) = self.incarnation()?;
+        let folder = client.folder(cluster, era);
         let (mut keys, has_more) = client.list(&folder, after).await?;
         // An entry is older than its objects, so the ledger must be listed second.
         let mut unknown: BTreeSet<_> = keys.iter().filter_map(|key| id_in(&folder, key)).collect();

@@ -183,7 +183,7 @@ impl RequestContext {
         is_fresh: bool,
     ) -> Result<Arc<Bucket>, OperationError> {
         let found = match name.alias() {
-            Some(alias) => self.find_snapshot((name, alias), access, is_fresh).await?,
+            Some(alias) => self.find_snapshot(name, alias, access, is_fresh).await?,
             None => self.find_bucket(name, is_fresh).await?,
         };
         let Some(bucket) = found else {

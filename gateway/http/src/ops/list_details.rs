@@ -83,12 +83,12 @@ impl RequestContext {
             object.tags = labels::tags(&head.extensions);
         }
 
-        if !self.may_head(bucket, (key, version), head).await? {
+        if !self.may_head(bucket, key, version, head).await? {
             return Ok(());
         }
         let mut headers = HeaderMap::new();
         write_object(head, &ResponseOverrides::default(), &mut headers);
-        self.hide_restricted_of(bucket, (key, version), head, &mut headers)
+        self.hide_restricted_of(bucket, key, version, head, &mut headers)
             .await?;
         self.put_encryption(object_encryption(head).as_ref(), &mut headers);
         for listed_anyway in [ACCEPT_RANGES, ETAG, LAST_MODIFIED, TAGGING_COUNT] {
@@ -107,7 +107,8 @@ impl RequestContext {
     pub(super) async fn may_head(
         &self,
         bucket: &Bucket,
-        (key, version): (Option<&ObjectKey>, Option<&VersionId>),
+        key: Option<&ObjectKey>,
+        version: Option<&VersionId>,
         head: &ObjectHead,
     ) -> Result<bool, OperationError> {
         // HeadObject needs the customer's key for SSE-C, and a signature for SSE-KMS.

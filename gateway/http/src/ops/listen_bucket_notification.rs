@@ -171,7 +171,7 @@ async fn readable_head(
         .map(VersionId::parse)
         .transpose()?;
     let is_allowed = request
-        .may_head(bucket, (Some(key), version.as_ref()), &head)
+        .may_head(bucket, Some(key), version.as_ref(), &head)
         .await?;
     Ok(is_allowed.then_some(head))
 }

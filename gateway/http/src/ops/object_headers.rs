@@ -38,15 +38,18 @@ impl RequestContext {
         head: &ObjectHead,
         headers: &mut HeaderMap,
     ) -> Result<(), OperationError> {
-        let named = (self.routed.key.as_ref(), self.routed.version.as_ref());
-        self.hide_restricted_of(bucket, named, head, headers).await
+        let key = self.routed.key.as_ref();
+        let version = self.routed.version.as_ref();
+        self.hide_restricted_of(bucket, key, version, head, headers)
+            .await
     }
 
     /// Like [`Self::hide_restricted`], for an object other than the one that the request names.
     pub(super) async fn hide_restricted_of(
         &self,
         bucket: &Bucket,
-        (key, version): (Option<&ObjectKey>, Option<&VersionId>),
+        key: Option<&ObjectKey>,
+        version: Option<&VersionId>,
         head: &ObjectHead,
         headers: &mut HeaderMap,
     ) -> Result<(), OperationError> {

@@ -43,7 +43,8 @@ impl RequestContext {
     #[boxed]
     pub(super) async fn find_snapshot<'a>(
         &self,
-        (name, alias): (&'a BucketName, Alias<'a>),
+        name: &'a BucketName,
+        alias: Alias<'a>,
         access: &RequestedAccess<'_>,
         is_fresh: bool,
     ) -> Result<Option<Arc<Bucket>>, OperationError> {
@@ -66,7 +67,7 @@ impl RequestContext {
 
         if !is_fresh && (snapshot.is_none() || allowed.is_err()) {
             // The cached bucket may predate the snapshot or a grant.
-            return self.find_snapshot((name, alias), access, true).await;
+            return self.find_snapshot(name, alias, access, true).await;
         }
         allowed.map(|()| snapshot.map(Arc::new))
     }

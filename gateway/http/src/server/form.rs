@@ -115,7 +115,8 @@ pub(super) async fn post_object(
     Ok(form_response(
         &form,
         &address,
-        (bucket.as_str(), key.as_str()),
+        bucket.as_str(),
+        key.as_str(),
         stored,
     ))
 }
@@ -145,7 +146,8 @@ fn with_size(
 fn form_response(
     form: &PostForm,
     address: &str,
-    (bucket, key): (&str, &str),
+    bucket: &str,
+    key: &str,
     mut stored: Response,
 ) -> Response {
     let text = |headers: &HeaderMap| {

@@ -6,7 +6,7 @@ use super::audit::{PeerText, RequestLog};
 use super::browser::{self, CorsContext};
 use super::connection::DelegatedKey;
 use super::form::post_object;
-use super::guard::{ConnectionState, REFUSAL_HEADER};
+use super::guard::{ActiveRequest, ConnectionState, REFUSAL_HEADER};
 use super::header_case::with_aws_case;
 use super::health::health;
 use super::outgoing::OutgoingBody;
@@ -82,7 +82,8 @@ pub(super) async fn answer(
         request,
         audit,
         origin.err(),
-        (mark, in_flight),
+        mark,
+        in_flight,
     ));
     let responded = if length.is_some_and(|length| length <= IN_PLACE_BYTES_MAX) {
         let done = AssertUnwindSafe(Unstoppable::new(work))
@@ -117,7 +118,8 @@ async fn respond(
     request: Request<hyper::body::Incoming>,
     mut audit: Box<RequestLog>,
     odd_origin: Option<S3Error>,
-    (mark, in_flight): (super::guard::ActiveRequest, InFlight),
+    mark: ActiveRequest,
+    in_flight: InFlight,
 ) -> http::Response<OutgoingBody> {
     audit.began = Some(Instant::now());
     let (parts, body) = request.into_parts();

@@ -79,7 +79,8 @@ impl ObjectHandle<'_> {
     pub(crate) async fn copy_body(
         &self,
         body_options: BodyOptions<'_>,
-        (source, links): (&SourceObject, LinkSource),
+        source: &SourceObject,
+        links: LinkSource,
         range: Range<u64>,
         checksum: ChecksumAlgorithm,
     ) -> Result<WrittenBody, OperationError> {
@@ -202,7 +203,7 @@ impl ObjectHandle<'_> {
     ) -> Result<BodyDigests, OperationError> {
         let size = range.end - range.start;
         let StreamSource(mut plaintext) = self.read_source(source, range).await?;
-        let digests = hash_body(&mut plaintext, &mut Bytes::new(), (size, decoder)).await?;
+        let digests = hash_body(&mut plaintext, &mut Bytes::new(), size, decoder).await?;
         metrics::copy_hashed(size);
         Ok(digests)
     }

@@ -2,8 +2,9 @@
 
 use super::ForeignVersion;
 use crate::hidden_upload::end_hidden_upload;
+use crate::mutation::Provenance;
 use crate::quota::{UsageDelta, freed_usage};
-use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, PendingChunks, Round};
+use crate::{CommitOutcome, CommitRound, Mutation, NewObject, ObjectHandle, PendingChunks};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyNeed, Change, InlineBody, Proposed, RowRead};
@@ -80,7 +81,7 @@ impl Mutation for Append<'_> {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
         if state.versions().newest.map(|newest| newest.id) != self.version.after {
@@ -137,7 +138,7 @@ impl Append<'_> {
     pub(super) fn is_unwanted(
         &self,
         state: &KeyState,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<bool, RowRead> {
         let Some(original_id) = self.original_id() else {
             return Ok(false);
@@ -171,7 +172,7 @@ impl Append<'_> {
     fn write<R>(
         &self,
         mut state: KeyState,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Change<KeyState, R>, S3Error> {
         let version = Version {
             id: round.seen.ballot,
@@ -196,11 +197,10 @@ impl Append<'_> {
             body = object.inline_body();
         }
 
-        Ok(round.push_version(
-            state,
-            (version, self.original_id(), self.origin()),
-            body,
-            Vec::new(),
-        ))
+        let provenance = Provenance {
+            original_id: self.original_id(),
+            origin: self.origin(),
+        };
+        Ok(round.push_version(state, version, provenance, body, Vec::new()))
     }
 }

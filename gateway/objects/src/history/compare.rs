@@ -57,7 +57,8 @@ impl Objects {
     pub async fn diff_page<'a>(
         &self,
         bucket: &'a Bucket,
-        (from, to): (Moment, Moment),
+        from: Moment,
+        to: Moment,
         range: KeyRange<'a>,
     ) -> Result<DiffPage, OperationError> {
         let (mut page, mut changed) = (DiffPage::default(), Vec::new());

@@ -9,7 +9,7 @@ use super::{AppendError, Insertion};
 use crate::hidden_upload::end_hidden_upload;
 use crate::multipart::state::unchanged_body;
 use crate::quota::UsageDelta;
-use crate::{Mutation, NewObject, ObjectHandle, PendingChunks, Round};
+use crate::{CommitRound, Mutation, NewObject, ObjectHandle, PendingChunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, inserted_rows};
 use ringfort_ring::ballot::Ballot;
@@ -96,7 +96,7 @@ impl Mutation for Insert<'_> {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
         // Refuse an id whose alias row is still being deleted. That deletion may have a higher ballot than this proposal, and
@@ -122,7 +122,7 @@ impl Insert<'_> {
     fn write<R>(
         &self,
         mut state: KeyState,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Change<KeyState, R>, S3Error> {
         let object = self.replica.object.as_ref();
         let version = Version {

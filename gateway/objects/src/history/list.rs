@@ -77,11 +77,11 @@ impl Objects {
         let (mut after, mut keys) = (Some(AfterVersion::Key(after)), Vec::new());
         while let Some(from) = after.take_if(|_| keys.is_empty()) {
             after = self
-                .add_page(bucket, (prefix, from), usize::MAX, &mut keys)
+                .add_page(bucket, prefix, from, usize::MAX, &mut keys)
                 .await?;
         }
         if let Some(AfterVersion::Version(key, position)) = &after {
-            self.add_older(bucket, (key, *position), usize::MAX, &mut keys)
+            self.add_older(bucket, key, *position, usize::MAX, &mut keys)
                 .await?;
         }
 
@@ -100,7 +100,8 @@ impl Objects {
     async fn add_older(
         &self,
         bucket: &Bucket,
-        (key, position): (&ObjectKey, Ballot),
+        key: &ObjectKey,
+        position: Ballot,
         limit: usize,
         keys: &mut Vec<KeyHistory>,
     ) -> Result<(), ReadError> {
@@ -111,7 +112,7 @@ impl Objects {
                 break;
             }
             after = self
-                .add_page(bucket, (&format!("{key}\0"), from), left, keys)
+                .add_page(bucket, &format!("{key}\0"), from, left, keys)
                 .await?;
         }
         Ok(())
@@ -121,7 +122,8 @@ impl Objects {
     async fn add_page(
         &self,
         bucket: &Bucket,
-        (prefix, after): (&str, AfterVersion),
+        prefix: &str,
+        after: AfterVersion,
         limit: usize,
         keys: &mut Vec<KeyHistory>,
     ) -> Result<Option<AfterVersion>, ReadError> {
@@ -166,7 +168,7 @@ impl HistoryHandle<'_> {
             let top = Ballot::last_at(Timestamp::MAX);
             handle
                 .objects
-                .add_older(handle.bucket, (handle.key, top), limit, &mut keys)
+                .add_older(handle.bucket, handle.key, top, limit, &mut keys)
                 .await?;
         }
         Ok(keys.into_iter().flat_map(|it| it.versions).rev().collect())

@@ -32,7 +32,7 @@ impl Clocks {
     /// Estimates the clock skew from one round trip. The sender asked at `asked_ms` and got the answer at `answered_ms`, both by
     /// its own clock. The receiver reported the time `receiver_ms`.
     #[must_use]
-    pub fn measure((asked_ms, answered_ms): (u64, u64), receiver_ms: u64) -> Self {
+    pub fn measure(asked_ms: u64, answered_ms: u64, receiver_ms: u64) -> Self {
         let error_ms = asked_ms.abs_diff(answered_ms) / 2 + SKEW_MS_MIN;
         let skew_ms = receiver_ms.checked_signed_diff(asked_ms.midpoint(answered_ms));
         Self {
@@ -82,7 +82,7 @@ mod tests {
         };
         let [receiver_ms, sender_ms] =
             [receiver, sender].map(|it| NOW.saturating_add_signed(it[2]));
-        let clocks = Clocks::measure((sender_ms - 20, sender_ms + 20), receiver_ms);
+        let clocks = Clocks::measure(sender_ms - 20, sender_ms + 20, receiver_ms);
         clocks.keeps(dated(receiver), dated(sender), is_two_way)
     }
 

@@ -138,7 +138,7 @@ impl ObjectHandle<'_> {
         let name = self.upload_name(version, replica);
         let upload = match self.find_pieces(name).await? {
             Some(found) if found.units() == units && self.is_usable(&found).await? => found,
-            _ => self.open_pieces(name, (replica, &object), units).await?,
+            _ => self.open_pieces(name, replica, &object, units).await?,
         };
 
         match join(self.all_parts(upload.id).await?, units) {
@@ -182,7 +182,7 @@ impl ObjectHandle<'_> {
 
         let labels = &upload.header.extensions;
         let body = if upload.is_sealed_by_customer() {
-            let writer = self.import_chunks((owner, labels), size, source).await?;
+            let writer = self.import_chunks(owner, labels, size, source).await?;
             writer.finish().await?
         } else {
             let key = self.cipher_of(&upload).await?.key;
@@ -192,7 +192,7 @@ impl ObjectHandle<'_> {
         };
 
         let piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
-        self.write_piece((id, FIRST_PIECE + units.start), &piece, Some(body))
+        self.write_piece(id, FIRST_PIECE + units.start, &piece, Some(body))
             .await
     }
 
@@ -201,7 +201,8 @@ impl ObjectHandle<'_> {
     pub(super) async fn append_pieces(
         &self,
         version: &ForeignVersion,
-        (replica, object): (&ReplicaObject, &ForeignObject),
+        replica: &ReplicaObject,
+        object: &ForeignObject,
     ) -> Result<Option<Ballot>, OperationError> {
         if replica.size <= WHOLE_BYTES {
             return Ok(None);
@@ -323,7 +324,8 @@ impl ObjectHandle<'_> {
     async fn open_pieces(
         &self,
         name: Ballot,
-        (replica, object): (&ReplicaObject, &ForeignObject),
+        replica: &ReplicaObject,
+        object: &ForeignObject,
         units: u16,
     ) -> Result<PieceUpload, OperationError> {
         let mut header = part_head(0, Vec::new(), units);
@@ -357,7 +359,7 @@ impl ObjectHandle<'_> {
         let Some(BodyOwner::Upload(id)) = opened.await? else {
             return Err(S3Error::kept_changing().into());
         };
-        self.write_piece((id, HEADER), &header, None).await?;
+        self.write_piece(id, HEADER, &header, None).await?;
         Ok(PieceUpload { id, header })
     }
 
@@ -371,13 +373,14 @@ impl ObjectHandle<'_> {
             md5: digest_of(chunks),
             ..upload.header.clone()
         };
-        self.write_piece((upload.id, HEADER), &header, None).await
+        self.write_piece(upload.id, HEADER, &header, None).await
     }
 
     #[boxed]
     async fn write_piece(
         &self,
-        (upload, number): (UploadId, u16),
+        upload: UploadId,
+        number: u16,
         part: &PartHead,
         body: Option<Body>,
     ) -> Result<(), OperationError> {

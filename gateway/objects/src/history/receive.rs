@@ -59,11 +59,11 @@ impl ObjectHandle<'_> {
     ) -> Result<Ballot, OperationError> {
         self.check_null_is_free(version).await?;
         let object = self.foreign_object(version, replica)?;
-        if let Some(position) = self.append_pieces(version, (replica, &object)).await? {
+        if let Some(position) = self.append_pieces(version, replica, &object).await? {
             return Ok(position);
         }
         if let ReplicaBody::Sealed { envelope } = &replica.body {
-            let receiving = self.receive_sealed(version, (replica, object), envelope, source);
+            let receiving = self.receive_sealed(version, replica, object, envelope, source);
             return receiving.await;
         }
 
@@ -94,7 +94,8 @@ impl ObjectHandle<'_> {
     #[boxed]
     pub async fn receive_labels(
         &self,
-        (id, revision): (&VersionId, u64),
+        id: &VersionId,
+        revision: u64,
         labels: &ReplicaLabels,
         may_release: bool,
     ) -> Result<Option<u64>, OperationError> {
@@ -303,7 +304,8 @@ impl ObjectHandle<'_> {
     async fn receive_sealed(
         &self,
         version: &ForeignVersion,
-        (replica, object): (&ReplicaObject, ForeignObject),
+        replica: &ReplicaObject,
+        object: ForeignObject,
         envelope: &[u8],
         source: &mut impl BodySource,
     ) -> Result<Ballot, OperationError> {
@@ -319,7 +321,7 @@ impl ObjectHandle<'_> {
 
         let owner = self.open_hidden_upload(&version.id).await?;
         let key = StoredKey::Wrapped(envelope.to_vec());
-        let storing = self.store_sealed((replica, &object.labels), owner, key, source);
+        let storing = self.store_sealed(replica, &object.labels, owner, key, source);
         let (body, chunks) = self.while_open(owner, storing.boxed()).await?;
 
         let head = ObjectHead {
@@ -347,12 +349,13 @@ impl ObjectHandle<'_> {
 
     async fn store_sealed(
         &self,
-        (replica, extensions): (&ReplicaObject, &Extensions),
+        replica: &ReplicaObject,
+        extensions: &Extensions,
         owner: BodyOwner,
         key: StoredKey,
         source: &mut impl BodySource,
     ) -> Result<(BodyPlace, PendingChunks), OperationError> {
-        let importing = self.import_chunks((owner, extensions), replica.size, source);
+        let importing = self.import_chunks(owner, extensions, replica.size, source);
         let writer = importing.await?;
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
         if replica.size == 0 && replica.parts.is_empty() {
@@ -376,7 +379,8 @@ impl ObjectHandle<'_> {
     /// Stores sealed chunks that hold `size` bytes, in the storage class that the labels name.
     pub(super) async fn import_chunks(
         &self,
-        (owner, extensions): (BodyOwner, &Extensions),
+        owner: BodyOwner,
+        extensions: &Extensions,
         size: u64,
         source: &mut impl BodySource,
     ) -> Result<BodyWriter, OperationError> {

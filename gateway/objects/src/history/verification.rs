@@ -48,7 +48,7 @@ impl ObjectHandle<'_> {
             let parts = parts.to_vec();
             let task = spawn_boxed(async move {
                 let handle = objects.object(&System, &bucket, &key);
-                let outcome = handle.verify_pieces(&upload, chunks, (&object, &parts));
+                let outcome = handle.verify_pieces(&upload, chunks, &object, &parts);
                 let outcome = outcome.await;
                 objects.verifications.0.lock().remove(&id);
                 outcome
@@ -73,10 +73,11 @@ impl ObjectHandle<'_> {
         &self,
         upload: &PieceUpload,
         chunks: Vec<ChunkRef>,
-        expected: (&ForeignObject, &[PartSummary]),
+        object: &ForeignObject,
+        parts: &[PartSummary],
     ) -> Result<(), OperationError> {
         let reading = async {
-            match self.read_pieces_back(upload, &chunks, expected).await {
+            match self.read_pieces_back(upload, &chunks, object, parts).await {
                 Err(error) if is_final(&error) => Err(error),
                 outcome => Ok(outcome),
             }
@@ -93,7 +94,8 @@ impl ObjectHandle<'_> {
         &self,
         upload: &PieceUpload,
         chunks: &[ChunkRef],
-        (object, parts): (&ForeignObject, &[PartSummary]),
+        object: &ForeignObject,
+        parts: &[PartSummary],
     ) -> Result<(), OperationError> {
         let list = BodyList {
             chunks: chunks.to_vec(),
@@ -117,7 +119,7 @@ impl ObjectHandle<'_> {
         let (mut digests, mut rest) = (Vec::new(), Bytes::new());
         for size in sizes {
             let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
-            digests.push(hash_body(&mut body, &mut rest, (size, decoder)).await?);
+            digests.push(hash_body(&mut body, &mut rest, size, decoder).await?);
         }
 
         object.verify::<OperationError>(&digests)?;

@@ -6,7 +6,7 @@
 
 use crate::multipart::find_open;
 use crate::multipart::state::unchanged_body;
-use crate::{Mutation, ObjectHandle, PendingChunks, Round};
+use crate::{CommitRound, Mutation, ObjectHandle, PendingChunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, Proposed};
 use ringfort_s3::condition::WriteCondition;
@@ -33,7 +33,7 @@ impl Mutation for DecideKey {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let mut state = round.seen.state.cloned().unwrap_or_default();
         let open = state.uploads.iter_mut().find(|it| it.id == self.upload);

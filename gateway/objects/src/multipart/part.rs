@@ -10,8 +10,8 @@ use crate::limits::{check_copy_size, check_put_size};
 use crate::multipart::complete::inherited_head;
 use crate::quota::UsageDelta;
 use crate::{
-    BodySource, KeyUse, Mutation, ObjectHandle, ObjectVersion, PendingChunks, Round, SourceObject,
-    WrittenBody,
+    BodySource, CommitRound, KeyUse, Mutation, ObjectHandle, ObjectVersion, PendingChunks,
+    SourceObject, WrittenBody,
 };
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
@@ -63,7 +63,7 @@ impl Mutation for PartMutation<'_> {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, PartState>,
+        round: &CommitRound<'_, PartState>,
     ) -> Result<Option<Change<PartState, R>>, S3Error> {
         let mut state = round.seen.state.cloned().unwrap_or_default();
         match self.part {
@@ -142,7 +142,7 @@ impl ObjectHandle<'_> {
 
         let (body_options, algorithm) = (part_options(&upload, &cipher), part_algorithm(&upload));
         let written = self
-            .copy_body(body_options, (source, links), range, algorithm)
+            .copy_body(body_options, source, links, range, algorithm)
             .await?;
         self.commit_part(&upload, number, &cipher, written).await
     }

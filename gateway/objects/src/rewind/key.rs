@@ -4,7 +4,7 @@ use super::past::Past;
 use crate::hidden_upload::end_hidden_upload;
 use crate::history::{KeyHistory, ReplicationState};
 use crate::quota::UsageDelta;
-use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
+use crate::{CommitRound, Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks};
 use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, KeyChange};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, Proposed};
@@ -179,7 +179,7 @@ impl Mutation for Rewind {
 
     fn apply<R>(
         &self,
-        round: &Round<'_, KeyState>,
+        round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let mut state = round.seen.state.cloned().unwrap_or_default();
         if state.versions().newest.map(|it| it.id) != self.after {

@@ -80,7 +80,7 @@ impl Objects {
         let (all, after) = (bucket.with_hidden(), cursor.after.as_deref());
         let listed = self.histories(&all, &request.prefix, after).await?;
         loop {
-            let pass = self.rewind_keys((bucket, request), &listed, budget, &mut cursor, &mut page);
+            let pass = self.rewind_keys(bucket, request, &listed, budget, &mut cursor, &mut page);
             let copied = pass.await;
             let is_over = cursor.after.is_none();
             if let Some(why) = lack(cursor.copies).filter(|_| cursor.pass == Pass::Check) {
@@ -122,7 +122,8 @@ impl Objects {
     /// last key that the pass changes, or would change.
     async fn rewind_keys(
         &self,
-        (bucket, request): (&Bucket, &BucketRestoreRequest),
+        bucket: &Bucket,
+        request: &BucketRestoreRequest,
         listed: &HistoryPage,
         budget: Duration,
         cursor: &mut RewindCursor,

@@ -82,6 +82,12 @@ impl StagedBody {
     }
 }
 
+/// The old and the new cipher of a body that is encrypted again.
+pub(super) struct CipherChange<'a> {
+    pub(super) from: &'a BodyCipher,
+    pub(super) to: &'a BodyCipher,
+}
+
 impl ObjectHandle<'_> {
     /// Stores a second copy of a version's body, with `new_encryption`. The version must have been found with `wants_body` set.
     #[boxed]
@@ -113,18 +119,13 @@ impl ObjectHandle<'_> {
             opened.ok_or_else(backlogged)?
         };
 
-        self.while_open(
-            owner,
-            self.seal_again(
-                (*self, version),
-                (&from, &to),
-                owner,
-                stays_inline,
-                coordinator.rewrite_limiter(),
-            )
-            .boxed(),
-        )
-        .await
+        let ciphers = CipherChange {
+            from: &from,
+            to: &to,
+        };
+        let limiter = coordinator.rewrite_limiter();
+        let staging = self.seal_again(*self, version, ciphers, owner, stays_inline, limiter);
+        self.while_open(owner, staging.boxed()).await
     }
 
     /// Verifies a staged body and swaps it into its version. Deletes the old body if every replica has applied the swap.
@@ -208,8 +209,9 @@ impl ObjectHandle<'_> {
     /// key that the version belongs to.
     pub(super) async fn seal_again(
         &self,
-        (source, version): (ObjectHandle<'_>, ObjectVersion),
-        (from, to): (&BodyCipher, &BodyCipher),
+        source: ObjectHandle<'_>,
+        version: ObjectVersion,
+        CipherChange { from, to }: CipherChange<'_>,
         owner: BodyOwner,
         stays_inline: bool,
         limiter: &RateLimiter,

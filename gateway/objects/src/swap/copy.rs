@@ -3,6 +3,7 @@
 //! An encrypted body is copied as ciphertext, so SSE-C needs no key. A plaintext body is encrypted on the way, as a new write
 //! would be.
 
+use super::body::CipherChange;
 use super::{StagedBody, backlogged};
 use crate::encryption::{BodyCipher, KeyUse};
 use crate::{ObjectHandle, ObjectVersion, stored_chunks};
@@ -60,14 +61,12 @@ impl ObjectHandle<'_> {
         if version.head.body.key().is_none() {
             let key = StoredKey::Bare(self.coordinator().new_data_key());
             let cipher = self.open_cipher(Some(&key), None, KeyUse::Body).await?;
+            let ciphers = CipherChange {
+                from: &BodyCipher::default(),
+                to: &cipher,
+            };
             return self
-                .seal_again(
-                    (from, version),
-                    (&BodyCipher::default(), &cipher),
-                    owner,
-                    false,
-                    limiter,
-                )
+                .seal_again(from, version, ciphers, owner, false, limiter)
                 .await;
         }
 

@@ -180,14 +180,14 @@ impl TierClient {
 
     /// Returns the key prefix for everything that a cluster writes to this tier in one era. (`unsafe-recover` begins a new era.)
     /// Nothing else is stored under that prefix.
-    pub fn folder(&self, (cluster, era): (ClusterId, Era)) -> String {
+    pub fn folder(&self, cluster: ClusterId, era: Era) -> String {
         let (prefix, tier) = (&self.definition.prefix, self.name());
         format!("{prefix}{cluster}/{tier}/{}/", era.0)
     }
 
     /// The store's key for a piece of a body.
     pub fn key_of(&self, name: RemoteName, piece: Piece) -> String {
-        let (folder, id) = (self.folder((name.cluster, name.era)), name.id);
+        let (folder, id) = (self.folder(name.cluster, name.era), name.id);
         let [first, ..] = id.0;
         match piece {
             Piece::Segment(number) => format!("{folder}{first:02x}/{id}.{number}"),
@@ -326,7 +326,7 @@ impl TierClient {
         if self.last_error().is_none() {
             return Ok(());
         }
-        let nothing = self.folder(Default::default());
+        let nothing = self.folder(ClusterId::default(), Era::default());
         let listed = self.store.list_keys(&self.definition.bucket, &nothing, "");
         let listed = timeout(ANSWER_TIMEOUT, listed.boxed()).await;
         let listed = listed.unwrap_or_else(|_| Err(no_answer()));

@@ -148,11 +148,10 @@ impl Link {
     pub(crate) fn clocks(&self) -> Clocks {
         let date = self.versioning.headers.get(DATE);
         let date_ms = date.and_then(|it| parse_http_date(it.to_str().ok()?));
-        let asked = (
-            self.opened_ms.saturating_sub(DATE_AGE_MS_MAX),
-            self.opened_ms,
-        );
-        let skew_ms = date_ms.map_or(0, |it| Clocks::measure(asked, it).skew_ms);
+        let asked_ms = self.opened_ms.saturating_sub(DATE_AGE_MS_MAX);
+        let skew_ms = date_ms.map_or(0, |it| {
+            Clocks::measure(asked_ms, self.opened_ms, it).skew_ms
+        });
         Clocks {
             skew_ms,
             receiver_ms: self.now_ms().saturating_add_signed(skew_ms),

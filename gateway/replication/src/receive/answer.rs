@@ -64,7 +64,7 @@ pub async fn receive(
             may_release,
         } => {
             let id = VersionId::parse(&id)?;
-            let received = object.receive_labels((&id, revision), &labels, may_release);
+            let received = object.receive_labels(&id, revision, &labels, may_release);
             encode(&received.await?)
         }
         Message::Remove(id, etag) => {

@@ -91,7 +91,7 @@ mod tests {
         let range = rivals(&ranks, ranks[id], &destination);
         let contest = Contest {
             site: SiteId(1),
-            clocks: Clocks::measure((1_000, 1_000), 1_000),
+            clocks: Clocks::measure(1_000, 1_000, 1_000),
             is_two_way: true,
             origins: &BTreeMap::new(),
         };

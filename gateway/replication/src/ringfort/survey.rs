@@ -18,7 +18,7 @@ impl Link {
     ) -> Result<(KeySurvey, Clocks), ReplicationError> {
         let asked_ms = self.now_ms();
         let survey: KeySurvey = self.call(key, Message::Survey(limit), None).await?;
-        let clocks = Clocks::measure((asked_ms, self.now_ms()), survey.now_ms);
+        let clocks = Clocks::measure(asked_ms, self.now_ms(), survey.now_ms);
         Ok((survey, clocks))
     }
 

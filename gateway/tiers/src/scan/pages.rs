@@ -185,7 +185,8 @@ impl TierScan {
         if client.definition.is_draining {
             return;
         }
-        let folder = client.folder(incarnation);
+        let (cluster, era) = incarnation;
+        let folder = client.folder(cluster, era);
         match client.check_rules(&folder).await {
             Ok(None) => {}
             Ok(refusal) => cursor.comparison.hidden_rules = refusal,

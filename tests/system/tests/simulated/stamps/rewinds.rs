@@ -199,7 +199,7 @@ fn a_comparison_finds_hidden_versions_and_names_what_a_date_cannot_tell() {
         };
         let since = async |from| {
             objects
-                .diff_page(&bucket, (from, Moment::Now), all)
+                .diff_page(&bucket, from, Moment::Now, all)
                 .await
                 .unwrap()
         };
