@@ -50,7 +50,11 @@ impl Outcomes {
         let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
             // If the lock is taken, skip counting this success rather than make the request wait.
-            ..400 => series.try_lock().iter_mut().for_each(|it| it.succeed()),
+            ..400 => {
+                if let Some(mut series) = series.try_lock() {
+                    series.succeed();
+                }
+            }
             500 if it.is_signed => series.lock().fail(it.cause, it.held),
             503 if !is_excused => series.lock().fail(it.cause, it.held),
             _ => {}

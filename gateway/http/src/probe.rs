@@ -15,9 +15,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The timeout for each step of a probe.
-const WITHIN: Duration = Duration::from_secs(6);
-/// The shortest and the longest pause after a failed probe. The pause grows as the failures continue.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+const STEP_TIMEOUT: Duration = Duration::from_secs(6);
+/// The pause after a failed probe. It grows up to `RETRY_MAX` as the failures continue.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Connects to the gateway's own port as a client does, and calls [`ask`].
 pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
@@ -82,7 +83,7 @@ impl Gateway {
                     && self.can_another_serve(can_read).await;
                 let why = "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
-                sleep(passed_at.elapsed().clamp(RETRY.0, RETRY.1)).await;
+                sleep(passed_at.elapsed().clamp(RETRY_MIN, RETRY_MAX)).await;
                 continue;
             }
 
@@ -98,7 +99,7 @@ impl Gateway {
     }
 
     async fn probe_reads(&self, port: &PortCheck) -> Result<(), String> {
-        let asked = timeout(WITHIN, port()).await;
+        let asked = timeout(STEP_TIMEOUT, port()).await;
         let asked = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         asked.map_err(|error| format!("a request to its own port fails ({error})"))?;
         let ahead_ms = self.coordinator().clock_ahead_ms().unwrap_or(0);
@@ -106,7 +107,7 @@ impl Gateway {
             return Err("its clock is too far off to accept signatures".to_owned());
         }
         // A gateway that is merely busy frees a request permit soon. One that is stuck does not.
-        let has_place = timeout(WITHIN, self.requests.acquire()).await.is_ok();
+        let has_place = timeout(STEP_TIMEOUT, self.requests.acquire()).await.is_ok();
         if !has_place {
             return Err("it is at its limit of requests, and none of them ends".to_owned());
         }
@@ -115,11 +116,11 @@ impl Gateway {
 
     async fn probe_catalog(&self, writes: bool) -> Result<(), String> {
         let verb = if writes { "write" } else { "read" };
-        match timeout(WITHIN, self.catalog().probe(writes)).await {
+        match timeout(STEP_TIMEOUT, self.catalog().probe(writes)).await {
             // Contention and full disks are no fault of this gateway.
             Ok(Ok(()) | Err(Busy | Write(WriteError::Conflict | WriteError::Full))) => Ok(()),
             Ok(Err(error)) => Err(format!("it cannot {verb} ({error})")),
-            Err(_) => Err(format!("it cannot {verb} within {WITHIN:?}")),
+            Err(_) => Err(format!("it cannot {verb} within {STEP_TIMEOUT:?}")),
         }
     }
 

@@ -27,7 +27,7 @@ const SHARE: usize = 4;
 /// How often a waiting transfer checks whether the limit has changed.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many limiters are kept before the idle ones are dropped.
-const REMEMBERED: usize = 10_000;
+const LIMITERS_MAX: usize = 10_000;
 
 /// The account, access key or bucket that a rate limit applies to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -229,7 +229,7 @@ impl RateLimits {
             self.is_used.store(!flows.is_empty(), Ordering::Relaxed);
             return None;
         }
-        if flows.len() >= REMEMBERED && !flows.contains_key(holder) {
+        if flows.len() >= LIMITERS_MAX && !flows.contains_key(holder) {
             // Keep only the limiters that running requests use.
             flows.retain(|_, flow| Arc::strong_count(flow) > 1);
         }

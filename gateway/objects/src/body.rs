@@ -221,7 +221,8 @@ pub(crate) async fn hash_body(
                 *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
             }
             let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
-            (left, length) = (left - piece.len() as u64, length + piece.len());
+            left -= piece.len() as u64;
+            length += piece.len();
             pieces.push(piece);
         }
         let hashing = spawn_blocking(move || {

@@ -16,7 +16,7 @@ use ringfort_coordinator::{
     Body, Change, Edited, Missing, OperationContext, PlacedBody, Proposed, RegisterState, Seen,
     VersionEdit, WriteError,
 };
-use ringfort_feed::OutboxFull;
+use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::{InvocationDigest, RowKey};
@@ -196,6 +196,7 @@ impl ObjectHandle<'_> {
         Err(S3Error::kept_changing().into())
     }
 
+    /// Proposes a mutation. Tries again after a full event outbox, a stale usage count or a change of the bucket.
     async fn propose<M: Mutation>(
         &self,
         operation: &OperationContext,
@@ -224,20 +225,7 @@ impl ObjectHandle<'_> {
                     reservation,
                     now_ms,
                 };
-                let mut write = match mutation.apply(&round) {
-                    Ok(Some(write)) => write,
-                    Ok(None) => {
-                        return Change::Refuse(NoWriteReason::Unchanged(seen.state.cloned()));
-                    }
-                    Err(error) => return Change::Refuse(NoWriteReason::Failed(error)),
-                };
-                match recorder
-                    .as_ref()
-                    .map(|it| events::record(it, &seen, &mut write))
-                {
-                    Some(Err(OutboxFull)) => Change::Refuse(NoWriteReason::OutboxFull),
-                    Some(Ok(())) | None => write,
-                }
+                decide_change(&*mutation, &round, recorder.as_deref())
             };
 
             let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
@@ -285,18 +273,7 @@ impl ObjectHandle<'_> {
             };
 
             let object = object.in_bucket(followed.as_deref());
-            if let (
-                Some(recorder),
-                Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. },
-            ) = (&recorder, &outcome)
-            {
-                state.publish(recorder);
-            }
-            if let Proposed::Written { ballot, state, .. } = &outcome
-                && let Some(head) = state.object().filter(|it| it.version == *ballot)
-            {
-                object.announce_arrival(head);
-            }
+            object.announce(&outcome, recorder.as_deref());
             mutation.clean_up(object, &outcome);
             return Ok(CommitResult {
                 outcome,
@@ -304,6 +281,24 @@ impl ObjectHandle<'_> {
             });
         }
         Err(S3Error::kept_changing().into())
+    }
+
+    /// Publishes the events of a commit, and tells the tiering job if it has stored a new object.
+    fn announce<S: EventHolder>(
+        &self,
+        outcome: &CommitOutcome<S>,
+        recorder: Option<&Recorder<'_>>,
+    ) {
+        if let Some(recorder) = recorder
+            && let Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. } = outcome
+        {
+            state.publish(recorder);
+        }
+        if let Proposed::Written { ballot, state, .. } = outcome
+            && let Some(head) = state.object().filter(|it| it.version == *ballot)
+        {
+            self.announce_arrival(head);
+        }
     }
 
     fn check_writable(&self) -> Result<(), OperationError> {
@@ -338,6 +333,23 @@ impl ObjectHandle<'_> {
             return Err(OperationError::BucketChanged);
         }
         Ok(quotas.fresh_reservation(self.bucket).await.check(exact)?)
+    }
+}
+
+/// Decides what one round of a proposal writes: the mutation's change together with its events, or nothing.
+fn decide_change<M: Mutation>(
+    mutation: &M,
+    round: &CommitRound<'_, M::State>,
+    recorder: Option<&Recorder<'_>>,
+) -> Change<M::State, NoWriteReason<M::State>> {
+    let mut write = match mutation.apply(round) {
+        Ok(Some(write)) => write,
+        Ok(None) => return Change::Refuse(NoWriteReason::Unchanged(round.seen.state.cloned())),
+        Err(error) => return Change::Refuse(NoWriteReason::Failed(error)),
+    };
+    match recorder.map(|it| events::record(it, round.seen, &mut write)) {
+        Some(Err(OutboxFull)) => Change::Refuse(NoWriteReason::OutboxFull),
+        Some(Ok(())) | None => write,
     }
 }
 

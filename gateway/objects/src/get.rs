@@ -109,8 +109,11 @@ impl ObjectHandle<'_> {
         let shown = coordinator.version_as_of(bucket, self.key, &state, snapshot);
         let id = shown.await?.ok_or_else(absent)?;
         let (is_there, found) = self.read_at(state, id, wants_body).await?;
+        if !is_there {
+            return Ok(None);
+        }
         let found = found.filter(|it| named.is_none_or(|named| *named == it.version));
-        Ok(is_there.then(|| found.ok_or_else(absent)).transpose()?)
+        Ok(Some(found.ok_or_else(absent)?))
     }
 
     /// Reads version `id` from the row in which the key's `state` places it. Returns whether the version was still there, and its

@@ -26,7 +26,10 @@ impl Invocation {
     /// Starts a digest with the client's invocation id. An empty or overlong id counts as none.
     #[must_use]
     pub fn new(id: &[u8]) -> Self {
-        Self((1..=ID_BYTES_MAX).contains(&id.len()).then(Box::default)).with(id)
+        if id.is_empty() || id.len() > ID_BYTES_MAX {
+            return Self(None);
+        }
+        Self(Some(Box::default())).with(id)
     }
 
     /// Adds a field, prefixed with its length so that field boundaries are unambiguous.

@@ -108,7 +108,7 @@ async fn a_try_behind_a_failure_begins_anew() {
 
 #[tokio::test(start_paused = true)]
 async fn work_that_nobody_can_come_back_for_ends_with_its_client() {
-    for (call, start_next_window) in [(None, false), (CALL, true)] {
+    for (call, is_finished) in [(None, false), (CALL, true)] {
         let tasks: Arc<TaskRegistry> = Arc::default();
         let own: Arc<RequestTask> = Arc::default();
         let copied = Arc::new(AtomicUsize::new(0));
@@ -128,9 +128,6 @@ async fn work_that_nobody_can_come_back_for_ends_with_its_client() {
         sleep(RESULT_WAIT).await;
         drop(waiting);
         sleep(10 * RESULT_WAIT).await;
-        assert_eq!(
-            copied.load(Ordering::Relaxed),
-            usize::from(start_next_window)
-        );
+        assert_eq!(copied.load(Ordering::Relaxed), usize::from(is_finished));
     }
 }

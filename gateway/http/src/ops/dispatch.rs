@@ -65,9 +65,6 @@ pub(super) fn dispatch<'a>(
         Operation::PutBucketAcl => {
             access_control::put_bucket_acl(request, bucket, document).boxed()
         }
-        Operation::PutObjectAcl => {
-            access_control::put_object_acl(request, bucket, document).boxed()
-        }
         Operation::GetBucketTagging => bucket_tagging::get(request, bucket).boxed(),
         Operation::PutBucketTagging => bucket_tagging::put(request, bucket, document).boxed(),
         Operation::DeleteBucketTagging => bucket_tagging::delete(request, bucket).boxed(),
@@ -127,6 +124,9 @@ pub(super) fn dispatch<'a>(
             get_object_attributes::get_object_attributes(request, bucket).boxed()
         }
         Operation::GetObjectAcl => access_control::get_object_acl(request, bucket).boxed(),
+        Operation::PutObjectAcl => {
+            access_control::put_object_acl(request, bucket, document).boxed()
+        }
         Operation::GetObjectTagging => object_tagging::get(request, bucket).boxed(),
         Operation::PutObjectTagging => object_tagging::put(request, bucket).boxed(),
         Operation::DeleteObjectTagging => object_tagging::delete(request, bucket).boxed(),

@@ -182,9 +182,10 @@ fn respond(
 
 /// Returns the `Range` header, unless `If-Range` says to ignore it for this object.
 fn range_of<'a>(headers: &'a HeaderMap, head: &ObjectHead) -> Option<&'a [u8]> {
-    if_range_matches(headers, &ETag::from_text(&head.etag))
-        .then(|| headers.get(RANGE).map(HeaderValue::as_bytes))
-        .flatten()
+    if !if_range_matches(headers, &ETag::from_text(&head.etag)) {
+        return None;
+    }
+    headers.get(RANGE).map(HeaderValue::as_bytes)
 }
 
 fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<ByteSelection, S3Error> {

@@ -140,9 +140,10 @@ impl LoadMonitor {
     /// several such reads and other buffers too.
     fn read_bytes_max(&self) -> usize {
         let share = self.memory_bytes / self.in_flight().max(1);
+        let bytes = (share / 8).max(BODY_READ_BYTES_MIN);
         // Stay one byte below a power of two. hyper's buffers have such sizes, and a read that fills one makes hyper double the
         // next.
-        (1 << (share / 8).max(BODY_READ_BYTES_MIN).ilog2()) - 1
+        (1 << bytes.ilog2()) - 1
     }
 }
 

@@ -112,12 +112,13 @@ pub(super) async fn answer(
     })))
 }
 
+/// Admits a request and runs its handler, then completes and logs the response.
 async fn respond(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     request: Request<hyper::body::Incoming>,
     mut audit: Box<RequestLog>,
-    odd_origin: Option<S3Error>,
+    origin_error: Option<S3Error>,
     mark: ActiveRequest,
     in_flight: InFlight,
 ) -> http::Response<OutgoingBody> {
@@ -126,7 +127,7 @@ async fn respond(
     let is_head = parts.method == Method::HEAD;
     let version = parts.version;
     let (incoming, progress) = RequestBody::new(body, gateway.config());
-    let page = CorsContext::of(&parts, &gateway);
+    let cors = CorsContext::of(&parts, &gateway);
     let is_proxied_upload = !progress.is_at_end() && is_forwarded(&parts.headers);
     let expects_continue = is_proxied_upload && parts.headers.contains_key(EXPECT);
 
@@ -137,7 +138,7 @@ async fn respond(
     } else if let Some((status, body)) = health(&gateway, &parts).await {
         audit.operation = "Health";
         Ok(plain(status, body))
-    } else if let Some(error) = odd_origin {
+    } else if let Some(error) = origin_error {
         Err(error)
     } else {
         match Arc::clone(&gateway.requests).try_acquire_owned() {
@@ -177,53 +178,63 @@ async fn respond(
     }
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
-    if let Some(page) = page {
-        page.finish(&gateway, &audit, &mut answer).await;
+    if let Some(cors) = cors {
+        cors.finish(&gateway, &audit, &mut answer).await;
     }
 
     let operation = audit.operation();
-    let status = answer.status().as_u16();
-    if matches!(answer.body(), ResponseBody::Endless(_)) {
+    if matches!(
+        answer.body(),
+        ResponseBody::Endless(_) | ResponseBody::Lasting(_)
+    ) {
         end_with_connection(&mut answer, version);
     }
-    let outcome = match answer.body_mut() {
-        ResponseBody::Lasting(lasting) => lasting.take_outcome(),
-        _ => None,
-    };
-    let mut answering = None;
-    match outcome {
-        None => {
-            record_request(&mut audit, status, status, &progress);
-            if matches!(answer.body(), ResponseBody::Endless(_)) {
-                audit.trace_end(&gateway);
-            } else if operation != "Health" {
-                answering = Some(Answering {
-                    log: audit,
-                    gateway,
-                    client_wait: None,
-                });
-            }
-        }
-        Some(outcome) => {
-            end_with_connection(&mut answer, version);
-            tokio::spawn(async move {
-                let error = outcome.await;
-                audit.code = error.map_or("", |error| error.as_str());
-                let meant = error.map_or(status, |error| error.status());
-                record_request(&mut audit, status, meant, &progress);
-                audit.trace_end(&gateway);
-            });
-        }
-    }
+    let answering = record_outcome(gateway, audit, progress, &mut answer);
     answer.map(|body| OutgoingBody::new(body, operation, answering, (mark, in_flight, permit)))
 }
 
-/// Records a request's metrics and audit line. `meant` equals `status`, except for an error inside a 200, where it is the error's
-/// own status.
-fn record_request(audit: &mut RequestLog, status: u16, meant: u16, progress: &BodyProgress) {
+/// Records a request's metrics and audit line: now, or in the background if its work is still running.
+/// Returns a guard if the request's trace should last until the response body has been sent.
+fn record_outcome(
+    gateway: Arc<Gateway>,
+    mut audit: Box<RequestLog>,
+    progress: Arc<BodyProgress>,
+    answer: &mut Response,
+) -> Option<Answering> {
+    let status = answer.status().as_u16();
+    if let ResponseBody::Lasting(lasting) = answer.body_mut()
+        && let Some(outcome) = lasting.take_outcome()
+    {
+        tokio::spawn(async move {
+            let error = outcome.await;
+            audit.code = error.map_or("", |error| error.as_str());
+            let real_status = error.map_or(status, |error| error.status());
+            record_request(&mut audit, status, real_status, &progress);
+            audit.trace_end(&gateway);
+        });
+        return None;
+    }
+
+    record_request(&mut audit, status, status, &progress);
+    if matches!(answer.body(), ResponseBody::Endless(_)) {
+        audit.trace_end(&gateway);
+        return None;
+    }
+    if audit.operation() == "Health" {
+        return None;
+    }
+    Some(Answering {
+        log: audit,
+        gateway,
+        client_wait: None,
+    })
+}
+
+/// Records a request's metrics and audit line. `real_status` differs from `status` only for an error inside a 200.
+fn record_request(audit: &mut RequestLog, status: u16, real_status: u16, progress: &BodyProgress) {
     let took = audit.took();
-    (audit.status, audit.bytes) = (meant, progress.received());
-    metrics::request_done(audit.operation(), meant, took);
+    (audit.status, audit.bytes) = (real_status, progress.received());
+    metrics::request_done(audit.operation(), real_status, took);
     metrics::bytes_received(audit.operation(), progress.received());
     if audit.operation != "Health" {
         audit.write(status, audit.code, progress.received(), took);
@@ -258,6 +269,7 @@ fn plain(status: StatusCode, body: ResponseBody) -> Response {
     answer
 }
 
+/// Routes and authenticates a request, and runs its operation.
 async fn handle(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,

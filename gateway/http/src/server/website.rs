@@ -28,7 +28,7 @@ use tokio::sync::OwnedSemaphorePermit;
 const ATTEMPTS_MAX: usize = 4;
 
 /// Conditional and range headers. They are dropped for error pages, which are always sent whole.
-const OF_BYTES: [&str; 6] = [
+const CONDITION_AND_RANGE_HEADERS: [&str; 6] = [
     "if-match",
     "if-modified-since",
     "if-none-match",
@@ -143,7 +143,9 @@ impl WebsiteContext<'_> {
         };
 
         let mut whole = self.parts.headers.clone();
-        OF_BYTES.iter().for_each(|name| drop(whole.remove(*name)));
+        CONDITION_AND_RANGE_HEADERS
+            .iter()
+            .for_each(|name| drop(whole.remove(*name)));
         // An object that only redirects is usually empty, so a range request for it fails. It should still redirect.
         if error.status() == 416
             && let Ok(answer) = self.get(bucket, &key, true, &whole).await

@@ -131,8 +131,12 @@ impl Objects {
     ) -> Option<String> {
         let then =
             snapshot_of(bucket, request).map_or(Moment::Date(request.to_ms), Moment::Snapshot);
-        let (mut keys, is_last) = (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
-        keys.retain(|it| request.is_preview || it.object_at(then).is_none() == is_last);
+        let (mut keys, is_marker_pass) =
+            (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
+        keys.retain(|it| {
+            let needs_marker = it.object_at(then).is_none();
+            request.is_preview || needs_marker == is_marker_pass
+        });
 
         let (mut request, began) = (request.clone(), Instant::now());
         request.is_preview |= cursor.pass == Pass::Check;
