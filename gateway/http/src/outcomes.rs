@@ -62,7 +62,8 @@ impl Outcomes {
     }
 
     pub(crate) fn report(&self) -> S3Report {
-        let (probes, writes) = (self.probes.lock(), self.writes.lock());
+        let probes = self.probes.lock();
+        let writes = self.writes.lock();
         S3Report {
             has_passed: probes.is_well(),
             has_written: writes.is_well(),
@@ -92,12 +93,14 @@ impl Series {
     }
 
     pub(crate) fn fail(&mut self, cause: &str, held: Duration) {
-        let (now, ongoing) = (Instant::now(), self.ongoing());
+        let now = Instant::now();
+        let ongoing = self.ongoing();
         if ongoing.is_none() {
             *self = Self::default();
         }
         self.held = held.clamp(self.held, 2 * LASTS);
-        (self.span, self.succeeded_at) = (Some((ongoing.map_or(now, |it| it.0), now)), None);
+        self.span = Some((ongoing.map_or(now, |it| it.0), now));
+        self.succeeded_at = None;
         self.failures.failed += 1;
         self.failures.cause = cause.chars().take(CAUSE_MAX_CHARS).collect();
     }

@@ -42,8 +42,10 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<
 impl Gateway {
     /// Adds request outcomes to this process's health reports, and runs self-tests until `shutdown` turns true.
     pub fn start_probe(self: &Arc<Self>, port: PortCheck, shutdown: &watch::Receiver<bool>) {
-        let (outcomes, is_draining) = (Arc::clone(&self.outcomes), self.is_draining.subscribe());
-        let (coordinator, gateway) = (self.coordinator(), Arc::clone(self));
+        let outcomes = Arc::clone(&self.outcomes);
+        let is_draining = self.is_draining.subscribe();
+        let coordinator = self.coordinator();
+        let gateway = Arc::clone(self);
         coordinator
             .add_reporter(move |it| it.s3 = (!*is_draining.borrow()).then(|| outcomes.report()));
         let job = move || Arc::clone(&gateway).keep_probing(Arc::clone(&port));
@@ -63,9 +65,11 @@ impl Gateway {
     }
 
     async fn keep_probing(self: Arc<Self>, port: PortCheck) {
-        let (coordinator, outcomes) = (self.coordinator(), &self.outcomes);
+        let coordinator = self.coordinator();
+        let outcomes = &self.outcomes;
         let pulse = Pulse::new(coordinator.environment().now_ms());
-        let (mut passed_at, mut writes) = (Instant::now(), false);
+        let mut passed_at = Instant::now();
+        let mut writes = false;
         loop {
             let had_passed = outcomes.report().has_passed;
             writes |= outcomes.writes.lock().has_failed(passed_at);
@@ -90,7 +94,8 @@ impl Gateway {
             *outcomes.probes.lock() = Default::default();
             outcomes.probes.lock().succeed();
             *outcomes.unfit.lock() = None;
-            (passed_at, writes) = (Instant::now(), false);
+            passed_at = Instant::now();
+            writes = false;
             if !had_passed {
                 coordinator.send_report().await;
             }

@@ -104,7 +104,8 @@ impl ObjectHandle<'_> {
         unwrapped: Option<DataKey>,
     ) -> BodyStream {
         let Some(body) = head.only_tiered() else {
-            let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+            let coordinator = self.coordinator();
+            let bucket = self.bucket.reference;
             let row = self.row();
             let bytes =
                 coordinator.read_body_with_key(bucket, &row, head, inline, range, unwrapped);
@@ -116,7 +117,8 @@ impl ObjectHandle<'_> {
 
         let bare = head.body.key().and_then(StoredKey::bare);
         let key = bare.map(|it| it.data_key().clone()).or(unwrapped);
-        let (stores, size) = (self.objects.tier_stores().clone(), head.size);
+        let stores = self.objects.tier_stores().clone();
+        let size = head.size;
         let name = BodyOwner::Upload(body.name.id);
 
         let start = async move {
@@ -187,7 +189,8 @@ async fn transfer(
     decoder: &mut PayloadReader,
     writer: &mut BodyWriter,
 ) -> Result<(), OperationError> {
-    let (mut decoded, is_long) = (Vec::new(), decoder.length() > IN_PLACE_BYTES_MAX);
+    let mut decoded = Vec::new();
+    let is_long = decoder.length() > IN_PLACE_BYTES_MAX;
     let mut pooled = None;
     while let Some(raw) = writer.await_input(source.next_bytes()).await?? {
         if is_long && pooled.is_none() {
@@ -215,7 +218,8 @@ pub(crate) async fn hash_body(
     mut decoder: Box<PayloadReader>,
 ) -> Result<BodyDigests, OperationError> {
     while left > 0 {
-        let (mut pieces, mut length) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut length = 0;
         while left > 0 && length < PIECE_BYTES {
             if rest.is_empty() {
                 *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;

@@ -39,7 +39,8 @@ impl ObjectHandle<'_> {
     }
 
     fn free_older_version(&self, replaced: KeyState, id: Ballot, removed_at: Ballot) {
-        let (coordinator, bucket) = (Arc::clone(self.coordinator()), self.bucket.reference);
+        let coordinator = Arc::clone(self.coordinator());
+        let bucket = self.bucket.reference;
         let row = RowKey::object(bucket.id, self.key.row_of(id));
         spawn_boxed(async move {
             match coordinator.read::<KeyState>(bucket, &row, false).await {
@@ -62,7 +63,9 @@ impl ObjectHandle<'_> {
     ///
     /// The parts are listed afresh, because a client may have replaced one while the upload was being ended.
     pub(crate) fn free_parts(&self, upload: UploadId, used: HashSet<ChunkId>) {
-        let (objects, bucket, key) = (self.objects.clone(), self.bucket.clone(), self.key.clone());
+        let objects = self.objects.clone();
+        let bucket = self.bucket.clone();
+        let key = self.key.clone();
         spawn_boxed(async move {
             let object = objects.object(&System, &bucket, &key);
             let parts = match object.all_parts(upload).await {

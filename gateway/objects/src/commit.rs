@@ -136,10 +136,8 @@ impl ObjectHandle<'_> {
         invocation: Option<InvocationDigest>,
         mut mutation: KeyMutation<'_>,
     ) -> Result<CommitOutcome<KeyState>, OperationError> {
-        let (operation, chunks) = (
-            self.coordinator().operation(invocation),
-            PendingChunks::default(),
-        );
+        let operation = self.coordinator().operation(invocation);
+        let chunks = PendingChunks::default();
         let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
         Ok(committed.await?.outcome)
     }
@@ -203,11 +201,14 @@ impl ObjectHandle<'_> {
         condition: &WriteCondition,
         mutation: &mut M,
     ) -> Result<CommitResult<M::State>, OperationError> {
-        let (row, quotas) = (&mutation.row(*self), self.objects.quotas());
-        let (mut reloaded, mut has_recounted) = (None::<Arc<Bucket>>, false);
+        let row = &mutation.row(*self);
+        let quotas = self.objects.quotas();
+        let mut reloaded: Option<Arc<Bucket>> = None;
+        let mut has_recounted = false;
         for _ in 0..ATTEMPTS_MAX {
             let object = self.in_bucket(reloaded.as_deref());
-            let (bucket, now_ms) = (object.bucket, self.now_ms());
+            let bucket = object.bucket;
+            let now_ms = self.now_ms();
             object.check_writable()?;
 
             let reservation = &if mutation.needs_quota() && !self.actor.is_peer_site() {

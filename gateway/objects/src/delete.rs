@@ -301,10 +301,8 @@ fn remove(
         let bucket = latest.as_deref().unwrap_or(object.bucket);
         // If only snapshots taken for site replication hold the version, hide it instead of refusing. Otherwise switching sites
         // would change what clients may delete.
-        let (of_site, all) = (
-            &bucket.snapshots.notes.of_site,
-            bucket.snapshots.generations(),
-        );
+        let of_site = &bucket.snapshots.notes.of_site;
+        let all = bucket.snapshots.generations();
         let result = match stamp.holder(all.filter(|it| !of_site.contains(it))) {
             None if !of_site.is_empty() => edit.remove_or(id, IfHeld::Hide)?,
             _ => Err(held),

@@ -245,7 +245,8 @@ impl ObjectHandle<'_> {
         request: &EncryptionRequest,
         usage: KeyUse,
     ) -> Result<BodyCipher, OperationError> {
-        let (stored, customer) = (upload.key(), request.customer.as_ref());
+        let stored = upload.key();
+        let customer = request.customer.as_ref();
         if let Some(named) = &request.managed {
             let is_same = upload_encryption(upload).is_some_and(|begun| {
                 begun.algorithm == named.algorithm

@@ -49,7 +49,8 @@ impl ObjectHandle<'_> {
     }
 
     pub(crate) fn free_some(&self, edit: &mut VersionEdit<'_>) -> Result<Vec<u64>, Missing> {
-        let (hidden, snapshots) = (edit.state().hidden(), &self.bucket.snapshots);
+        let hidden = edit.state().hidden();
+        let snapshots = &self.bucket.snapshots;
         let mut ids = Vec::from_iter(hidden.ids());
         ids.retain(|id| (hidden.stamp(*id)).is_some_and(|it| !snapshots.prevent_expiry(it)));
         ids.truncate(edit.removals_max());

@@ -92,7 +92,8 @@ impl<'a> ObjectHandle<'a> {
         bucket: &Bucket,
         swap: &BodySwap<'_>,
     ) -> Result<SwapOutcome, WriteError> {
-        let (object, row) = (self.in_bucket(Some(bucket)), self.row());
+        let object = self.in_bucket(Some(bucket));
+        let row = self.row();
         let is_visible =
             swap.class_change.is_some() || swap.new.tier_restore() != swap.old.tier_restore();
         let recorder = object.recorder().filter(|_| is_visible);

@@ -103,7 +103,8 @@ impl ObjectHandle<'_> {
         named: Option<&VersionId>,
         wants_body: bool,
     ) -> Result<Option<ObjectVersion>, OperationError> {
-        let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+        let coordinator = self.coordinator();
+        let bucket = self.bucket.reference;
         let absent = || self.missing(None, named);
         let state = self.state().await?;
         let shown = coordinator.version_as_of(bucket, self.key, &state, snapshot);
@@ -124,8 +125,10 @@ impl ObjectHandle<'_> {
         id: Ballot,
         wants_body: bool,
     ) -> Result<(bool, Option<ObjectVersion>), OperationError> {
-        let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
-        let (mut row, mut inline) = (self.row(), Bytes::new());
+        let coordinator = self.coordinator();
+        let bucket = self.bucket.reference;
+        let mut row = self.row();
+        let mut inline = Bytes::new();
         if !holds(&state, id) {
             row.key = self.key.row_of(id);
             let read = coordinator.read(bucket, &row, wants_body).await?;
@@ -135,7 +138,8 @@ impl ObjectHandle<'_> {
             // Fetch the inline body only now that this is known to be the wanted version. That keeps a snapshot readable if the
             // body of a later version is lost.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
-            (state, inline) = (read.state.unwrap_or_default(), read.body);
+            state = read.state.unwrap_or_default();
+            inline = read.body;
         }
 
         let is_there = holds(&state, id);
@@ -160,7 +164,9 @@ impl ObjectHandle<'_> {
         named: Option<&VersionId>,
         wants_body: bool,
     ) -> Result<Option<ObjectVersion>, OperationError> {
-        let (coordinator, bucket, key) = (self.coordinator(), self.bucket, self.key);
+        let coordinator = self.coordinator();
+        let bucket = self.bucket;
+        let key = self.key;
         let mut row = self.row();
         // If a version is named, fetch the inline body only once that version turns out to be the newest. An older version must
         // stay readable if the body of the newest one is lost.
@@ -174,7 +180,8 @@ impl ObjectHandle<'_> {
         {
             read = coordinator.read(bucket.reference, &row, true).await?;
         }
-        let (mut state, mut body) = (read.state.unwrap_or_default(), read.body);
+        let mut state = read.state.unwrap_or_default();
+        let mut body = read.body;
 
         let versions = state.versions();
         if let Some(named) = named {

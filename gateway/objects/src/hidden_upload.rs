@@ -16,7 +16,8 @@ impl ObjectHandle<'_> {
         &self,
         source: &VersionId,
     ) -> Result<BodyOwner, OperationError> {
-        let (row, name) = (self.row(), Alias::row_for(source.as_str()));
+        let row = self.row();
+        let name = Alias::row_for(source.as_str());
         let opened = self
             .coordinator()
             .open_rewrite(self.bucket.reference, &row, name, true);

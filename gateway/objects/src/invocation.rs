@@ -54,7 +54,8 @@ impl Invocation {
             WriteCondition::IfMatch(ETagMatch::Any) => self.with(b"IfMatch(Any)"),
             WriteCondition::IfMatch(ETagMatch::OneOf(tags)) => {
                 let tags = list_text(tags, |it| {
-                    let (is_weak, tag) = (it.is_weak, it.tag.as_str());
+                    let is_weak = it.is_weak;
+                    let tag = it.tag.as_str();
                     format!("NamedTag {{ is_weak: {is_weak}, tag: ETag({tag:?}) }}")
                 });
                 self.with(format!("IfMatch(OneOf([{tags}]))").as_bytes())

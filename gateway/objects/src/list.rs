@@ -18,7 +18,8 @@ impl Objects {
         bucket: &Bucket,
         query: &ListQuery,
     ) -> Result<ListPage, ReadError> {
-        let (coordinator, reference) = (self.coordinator(), bucket.reference);
+        let coordinator = self.coordinator();
+        let reference = bucket.reference;
         match bucket.as_of {
             Some(at) => coordinator.list_in_pieces_as_of(reference, query, at).await,
             None => coordinator.list_in_pieces(reference, query).await,
@@ -31,7 +32,8 @@ impl Objects {
         bucket: &Bucket,
         query: &VersionQuery,
     ) -> Result<VersionPage, ReadError> {
-        let (coordinator, reference) = (self.coordinator(), bucket.reference);
+        let coordinator = self.coordinator();
+        let reference = bucket.reference;
         match bucket.as_of {
             Some(at) => coordinator.list_versions_as_of(reference, query, at).await,
             None => coordinator.list_versions(reference, query).await,

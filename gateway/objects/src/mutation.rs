@@ -162,7 +162,8 @@ impl CommitRound<'_, KeyState> {
         self.reservation.reserve(usage)?;
         let mut head = Box::new(object.head.clone());
         let version = self.new_version();
-        (head.version, head.modified_ms) = (version.id, version.made_ms);
+        head.version = version.id;
+        head.modified_ms = version.made_ms;
         if let Some(default) = self.bucket.lock.and_then(|lock| lock.default) {
             let mut locked = lock(&head.extensions);
             locked
@@ -186,7 +187,8 @@ impl CommitRound<'_, KeyState> {
         mut state: KeyState,
         completion: &Completion,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
-        let (id, head) = (completion.upload, &completion.object.head);
+        let id = completion.upload;
+        let head = &completion.object.head;
         if !state.has_open(id) {
             return Ok(None);
         }
@@ -251,7 +253,8 @@ impl CommitRound<'_, KeyState> {
         mut state: KeyState,
         upload: &OpenUpload,
     ) -> Result<Change<KeyState, R>, S3Error> {
-        let (open, initiated_ms) = (state.uploads.len(), self.seen.written_ms(self.now_ms, 0));
+        let open = state.uploads.len();
+        let initiated_ms = self.seen.written_ms(self.now_ms, 0);
         trim_ended(&mut state, initiated_ms);
         state.uploads.push(OpenUpload {
             initiated_ms,

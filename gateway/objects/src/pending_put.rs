@@ -37,7 +37,8 @@ impl PendingPut {
 
     /// Applies the bucket's new ownership and encryption settings to the object. Stored chunks keep their data key.
     pub(crate) async fn rebase(&mut self, handle: ObjectHandle<'_>) -> Result<(), OperationError> {
-        let (head, environment) = (&mut self.object.head, handle.coordinator().environment());
+        let head = &mut self.object.head;
+        let environment = handle.coordinator().environment();
         handle.actor.set_acl(handle.bucket, &mut head.extensions)?;
         self.cipher = handle
             .new_cipher(&self.request, self.cipher.data_key().cloned())

@@ -136,7 +136,8 @@ fn matches(request: &SearchRequest, object: &FoundObject) -> bool {
         patterns.all(|pattern| matches_wildcards(pattern, text))
     };
     let mut segments = object.key.trim_end_matches('/').rsplit('/');
-    let (bytes, time_ms) = (object.bytes, object.modified_ms);
+    let bytes = object.bytes;
+    let time_ms = object.modified_ms;
     let has_tags = |tags: &Tags| {
         request.tags.iter().all(|wanted| {
             tags.iter()

@@ -42,7 +42,8 @@ pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, 
     let lengths = chunks
         .iter()
         .map(|it| chunk_prefix(it).len() as u64 + u64::from(it.len));
-    let (length, coordinator) = (lengths.sum(), coordinator.clone());
+    let length = lengths.sum();
+    let coordinator = coordinator.clone();
     let framed = stream::iter(chunks).flat_map(move |chunk| {
         stream::iter([Ok(chunk_prefix(&chunk))]).chain(pieces(coordinator.clone(), chunk))
     });

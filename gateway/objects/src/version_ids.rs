@@ -48,7 +48,8 @@ impl ObjectHandle<'_> {
         if let Some(removed) = state.removed_aliases().iter().find(|it| it.row == row) {
             return Ok(Some(removed.version));
         }
-        let (bucket, coordinator) = (self.bucket.reference, self.coordinator());
+        let bucket = self.bucket.reference;
+        let coordinator = self.coordinator();
         let row = RowKey::object(bucket.id, self.key.row_of(row));
         let read = coordinator.read::<KeyState>(bucket, &row, false).await?;
         Ok(read

@@ -82,7 +82,8 @@ impl<'a> VersionWalk<'a> {
     /// The next page.
     #[boxed]
     pub async fn versions(&self, after: AfterVersion) -> Result<WalkedPage, ReadError> {
-        let (coordinator, bucket) = (self.coordinator, self.bucket);
+        let coordinator = self.coordinator;
+        let bucket = self.bucket;
         let query = VersionQuery {
             prefix: self.prefix.to_owned(),
             after,

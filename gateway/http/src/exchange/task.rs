@@ -178,7 +178,8 @@ impl TaskRegistry {
             tasks.insert(call, waiting.clone());
         }
 
-        let (tasks, own) = (Arc::clone(self), Arc::clone(own));
+        let tasks = Arc::clone(self);
+        let own = Arc::clone(own);
         tokio::spawn(Timeline::inherit(async move {
             let began = Instant::now();
             let outcome = run.await;

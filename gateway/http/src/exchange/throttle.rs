@@ -35,7 +35,8 @@ fn throttled(whole: BodyStream, pace: Throttle) -> BodyStream {
         stream::iter(pieces)
     });
     Box::pin(pieces.then(move |piece| {
-        let (pace, bytes) = (pace.clone(), piece.as_ref().map_or(0, Bytes::len));
+        let pace = pace.clone();
+        let bytes = piece.as_ref().map_or(0, Bytes::len);
         async move {
             pace.take(bytes).await;
             piece

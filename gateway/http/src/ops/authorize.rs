@@ -279,7 +279,8 @@ impl RequestContext {
         context: &Context,
     ) -> Decision {
         let requester = self.key.as_deref();
-        let (mut policy, mut own) = (Verdict::Silent, IdentityDecision::ByRole);
+        let mut policy = Verdict::Silent;
+        let mut own = IdentityDecision::ByRole;
         if bucket.policy.is_some() || self.has_policies() {
             let asked = request_to(permission, bucket, access.key.map(ObjectKey::as_str));
             let asked = asked.with(requester, context);

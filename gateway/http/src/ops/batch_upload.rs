@@ -141,7 +141,8 @@ async fn store(
             entry.body.len() as u64,
             ChecksumAlgorithm::DEFAULT,
         ));
-        let (object, options) = (put.object(&bucket)?, put_options(&put, &bucket)?);
+        let object = put.object(&bucket)?;
+        let options = put_options(&put, &bucket)?;
         let Err(failure) = object
             .put(options, &mut EntryBody(entry.body.clone()), reader)
             .await

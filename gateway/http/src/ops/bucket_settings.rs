@@ -38,7 +38,8 @@ pub(super) async fn put(
     setting: Setting,
     document: &[u8],
 ) -> Result<Response, OperationError> {
-    let (spec, parsed) = (setting.spec(), setting.parse(document)?);
+    let spec = setting.spec();
+    let parsed = setting.parse(document)?;
     request.require_form(spec.tag, spec.sub_resource)?;
     let catalog = request.gateway.catalog();
     catalog
@@ -56,10 +57,8 @@ pub(super) async fn put_encryption(
     bucket: &Bucket,
     document: &[u8],
 ) -> Result<Response, OperationError> {
-    let (spec, rule) = (
-        Setting::BucketEncryption.spec(),
-        read_encryption_rule(document)?,
-    );
+    let spec = Setting::BucketEncryption.spec();
+    let rule = read_encryption_rule(document)?;
     request.require_form(spec.tag, spec.sub_resource)?;
     let setting = request
         .gateway

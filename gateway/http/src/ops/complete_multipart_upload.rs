@@ -23,7 +23,8 @@ pub(super) async fn complete_multipart_upload(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let (object, id) = (request.object(bucket)?, request.upload_id()?);
+    let object = request.object(bucket)?;
+    let id = request.upload_id()?;
     let options = CompleteOptions {
         parts: read_complete(document).map_err(|error| match error.code {
             ErrorCode::InvalidPartOrder => error.with_extra("UploadId", id.to_string()),

@@ -13,7 +13,8 @@ pub(super) async fn delete_object(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let (object, parameters) = (request.object(bucket)?, &request.parameters);
+    let object = request.object(bucket)?;
+    let parameters = &request.parameters;
     let version = request.routed.version.as_ref();
     let deleted = object
         .delete(

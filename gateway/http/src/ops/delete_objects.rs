@@ -198,7 +198,8 @@ async fn delete_version_batch(
     bucket: &Arc<Bucket>,
     entries: &[DeleteEntry],
 ) -> Vec<Result<DeleteResult, OperationError>> {
-    let (mut removals, mut results) = (Vec::new(), Vec::new());
+    let mut removals = Vec::new();
+    let mut results = Vec::new();
     let ([first, _, ..], Versioning::Enabled | Versioning::Suspended) =
         (entries, bucket.versioning)
     else {

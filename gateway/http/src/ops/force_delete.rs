@@ -110,7 +110,8 @@ async fn authorize_all(
     entries: &[DeleteEntry],
 ) -> Result<(), OperationError> {
     for entry in entries {
-        let (key, version) = (entry.object_key()?, entry.version()?);
+        let key = entry.object_key()?;
+        let version = entry.version()?;
         let access = batch.deletion(&key, version.as_ref(), &WriteCondition::None);
         batch.authorize(bucket, &access).await?;
     }
@@ -138,7 +139,8 @@ async fn page<'a>(
     after: AfterVersion,
 ) -> Result<(Vec<DeleteEntry>, Option<AfterVersion>), OperationError> {
     let (Selection::Key(prefix) | Selection::Prefix(prefix)) = selection;
-    let (objects, prefix) = (request.gateway.objects(), prefix.to_owned());
+    let objects = request.gateway.objects();
+    let prefix = prefix.to_owned();
     let (mut entries, mut next): (Vec<_>, _) = match (bucket.versioning, after) {
         // Unlike a listing of versions, this works at every feature level.
         (Versioning::Unversioned, AfterVersion::Key(after)) => {

@@ -81,11 +81,9 @@ pub(super) async fn get_part(
 
 async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, OperationError> {
     let number = require_number(request)?;
-    let (object, id, access) = (
-        request.object(bucket)?,
-        request.upload_id()?,
-        request.access(),
-    );
+    let object = request.object(bucket)?;
+    let id = request.upload_id()?;
+    let access = request.access();
     for _ in 0..ATTEMPTS_MAX {
         let state = object.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {

@@ -32,7 +32,8 @@ fn scope(account: &str) -> String {
 /// the buckets that it may use.
 #[boxed]
 pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, OperationError> {
-    let (signer, query) = (request.signer()?, &request.routed.query);
+    let signer = request.signer()?;
+    let query = &request.routed.query;
     let filter = match request.decide_in_account(signer, "s3:ListAllMyBuckets", "*") {
         IdentityDecision::Allowed(_) | IdentityDecision::ByRole => None,
         _ if is_from_minio(signer) => {

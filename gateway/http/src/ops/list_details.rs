@@ -77,7 +77,8 @@ impl RequestContext {
     ) -> Result<(), OperationError> {
         let key = ObjectKey::parse(&object.key);
         let version = version.map(VersionId::parse).transpose()?;
-        let (key, version) = (key.as_ref(), version.as_ref());
+        let key = key.as_ref();
+        let version = version.as_ref();
         let read_tags = self.access_for(Operation::GetObjectTagging, key, version);
         if self.may_read(bucket, &read_tags, head).await? {
             object.tags = labels::tags(&head.extensions);

@@ -35,7 +35,8 @@ pub(super) async fn listen(
     request: RequestContext,
     pace: &mut Throttle,
 ) -> Result<Response, OperationError> {
-    let (gateway, bucket) = (&request.gateway, authorized_bucket(&request, pace).await?);
+    let gateway = &request.gateway;
+    let bucket = authorized_bucket(&request, pace).await?;
     let wanted = Listen::parse(&request.routed.query)?;
     gateway
         .catalog()

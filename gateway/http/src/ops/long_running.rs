@@ -77,10 +77,8 @@ pub(super) async fn run(
         Some(outcome) => outcome.map(BufferedResponse::into_response),
         None => {
             let embeds_errors = embeds_errors(request.routed.operation);
-            let (path, request_id) = (
-                request.parts.uri.path().to_owned(),
-                request.request_id.clone(),
-            );
+            let path = request.parts.uri.path().to_owned();
+            let request_id = request.request_id.clone();
             let host_id = request.gateway.host_id().to_owned();
             Ok(keep_alive_response(waiting, move |error| {
                 embeds_errors.then(|| error.to_xml(&path, &request_id, &host_id))

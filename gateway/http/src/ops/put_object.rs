@@ -44,7 +44,8 @@ pub(super) async fn put_object(
     let result = request.object(bucket)?.put(options, body, decoder).await?;
 
     let mut response = empty(StatusCode::OK);
-    let (receipt, headers) = (&result.receipt, response.headers_mut());
+    let receipt = &result.receipt;
+    let headers = response.headers_mut();
     put_header(headers, ETAG, &ETag::from_text(&receipt.etag).quoted());
     stored_checksums::write_headers(&receipt.checksums, receipt.part_count, headers);
     put_result_headers(request, &result, headers);

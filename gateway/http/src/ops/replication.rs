@@ -68,10 +68,8 @@ pub(super) async fn receive_replica(
 
     if operation == ReplicaOperation::Role {
         let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;
-        let (replicator, asked) = (
-            request.gateway.replicator(),
-            (&*key.secret, &request.routed.query),
-        );
+        let replicator = request.gateway.replicator();
+        let asked = (&*key.secret, &request.routed.query);
         let answer = replicator.answer_role(bucket, asked, body).await?;
         body.next_bytes().await?;
         return Ok(Response::new(ResponseBody::Full(answer.into())));

@@ -28,10 +28,8 @@ pub(super) async fn change_tags(
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     check_named_owner(request.headers(), ACCOUNT_ID, &bucket.owner)?;
-    let (set, removed) = (
-        &request.parameters.bucket_tags,
-        &request.parameters.removed_tags,
-    );
+    let set = &request.parameters.bucket_tags;
+    let removed = &request.parameters.removed_tags;
     request.require_tags(set)?;
     let change = |mut tags: Tags| {
         tags.retain(|(key, _)| !removed.contains(key) && set.iter().all(|(new, _)| new != key));

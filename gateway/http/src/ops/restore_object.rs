@@ -24,7 +24,8 @@ pub(super) async fn restore_object(
 ) -> Result<Response, OperationError> {
     request.require_form(ExtensionTag::TIER_RESTORE, "restore")?;
     let days = read_restore_request(document)?;
-    let (object, found) = (request.object(bucket)?, request.find(bucket, false).await?);
+    let object = request.object(bucket)?;
+    let found = request.find(bucket, false).await?;
     let tiered = request.gateway.tiers().handle(object);
     let mut response = empty(match tiered.restore_from_tier(&found, days).await? {
         RestoreOutcome::Started => StatusCode::ACCEPTED,

@@ -56,7 +56,8 @@ impl RequestContext {
             return Ok(None);
         };
 
-        let (snapshot, mut allowed) = (bucket.at_alias(&alias), Ok(()));
+        let snapshot = bucket.at_alias(&alias);
+        let mut allowed = Ok(());
         // Require permission to list versions. Otherwise a user could read an old version by guessing a snapshot's name, whereas
         // its version id cannot be guessed.
         if snapshot.is_none() || access.key.is_some() {

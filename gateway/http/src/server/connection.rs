@@ -117,7 +117,8 @@ async fn serve_http<S>(
                     .extensions_mut()
                     .insert(DelegatedKey(Arc::clone(key)));
             }
-            let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));
+            let gateway = Arc::clone(&service_gateway);
+            let state = Arc::clone(&state);
             let text = Arc::clone(&peer_text);
             let interim = interim.of(&http_request);
             let answer = request::answer(gateway, state, peer, text, http_request);

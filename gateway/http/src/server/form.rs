@@ -58,7 +58,8 @@ pub(super) async fn post_object(
     if let Ok((form, _)) = &read {
         check_form(form)?;
     }
-    let (length, (form, incoming)) = (length?, read?);
+    let length = length?;
+    let (form, incoming) = read?;
     let key = form.key()?;
     audit.key = Some(key.clone());
 
@@ -66,7 +67,8 @@ pub(super) async fn post_object(
         // The bucket's owner decides whether anonymous uploads are allowed.
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
         Some(auth) => {
-            let (id, token) = (auth.access_key_id(), auth.session_token());
+            let id = auth.access_key_id();
+            let token = auth.session_token();
             let access_key = sts::signer(gateway.identities(), id, token).await?;
             let verified = gateway.verifier.verify_form(&auth, &access_key.secret);
             audit.record_key(&access_key, verified.is_ok());

@@ -331,7 +331,8 @@ fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     let (is_1_1, authority) = check_request_line(lines.next().unwrap_or_default())?;
 
     let mut framing = BodyFraming::default();
-    let (mut hosts, mut host) = (0_usize, &b""[..]);
+    let mut hosts = 0_usize;
+    let mut host = &b""[..];
     for (count, line) in lines.enumerate() {
         if count >= HEADERS_MAX {
             return Err(section_too_large());
@@ -415,7 +416,8 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
 fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     let malformed = || bad_request("A header line is malformed.");
     let colon = memchr::memchr(b':', line).ok_or_else(malformed)?;
-    let (name, value) = (&line[..colon], &line[colon + 1..]);
+    let name = &line[..colon];
+    let value = &line[colon + 1..];
     // This also refuses whitespace around the name. Before it, that is a folded line; after it, an old trick to hide a header.
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());

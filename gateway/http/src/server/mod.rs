@@ -62,15 +62,19 @@ impl Gateway {
             let kms = kms.clone();
             async move { kms.keep_checking().await }
         });
-        let (catalog, until) = (self.catalog().clone(), shutdown.clone());
+        let catalog = self.catalog().clone();
+        let until = shutdown.clone();
         jobs.spawn("watch-access-keys", shutdown, move || {
-            let (catalog, until) = (catalog.clone(), until.clone());
+            let catalog = catalog.clone();
+            let until = until.clone();
             async move { catalog.watch_keys(until).await }
         });
 
-        let (coordinator, until) = (Arc::clone(self.coordinator()), shutdown.clone());
+        let coordinator = Arc::clone(self.coordinator());
+        let until = shutdown.clone();
         jobs.spawn("watch-nodes", shutdown, move || {
-            let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
+            let coordinator = Arc::clone(&coordinator);
+            let until = until.clone();
             async move { coordinator.watch_nodes(until).await }
         });
 
@@ -81,7 +85,8 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), tiers.clone(), replicator.clone(), day)
         });
-        let (catalog, replicator) = (self.catalog().clone(), self.replicator().clone());
+        let catalog = self.catalog().clone();
+        let replicator = self.replicator().clone();
         jobs.spawn("snapshot-schedule", shutdown, move || {
             ringfort_lifecycle::run_snapshot_schedules(catalog.clone(), replicator.clone())
         });
@@ -97,7 +102,8 @@ impl Gateway {
             run_tiers(tiers.clone(), run_queued_transition)
         });
 
-        let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
+        let catalog = self.catalog().clone();
+        let objects = self.objects().clone();
         let client = self.config().source_client.clone();
         jobs.spawn("import", shutdown, move || {
             run_imports(catalog.clone(), objects.clone(), client.clone())
@@ -118,7 +124,8 @@ impl Gateway {
     /// Starts the jobs that every process needs, even one that serves no S3. They report traces, record damage, finalise
     /// snapshots, and renew the Vault token if there is one. Snapshots are among them because any node's admin API can take one.
     pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
-        let (jobs, damage) = (self.coordinator().jobs(), self.damage().clone());
+        let jobs = self.coordinator().jobs();
+        let damage = self.damage().clone();
         let coordinator = Coordinator::clone(self.coordinator());
         jobs.spawn("trace", shutdown, move || {
             coordinator.clone().report_traces()
@@ -208,7 +215,8 @@ impl Gateway {
                 continue;
             };
             let slot = slots.take().await;
-            let (gateway, until) = (Arc::clone(self), closing.subscribe());
+            let gateway = Arc::clone(self);
+            let until = closing.subscribe();
             let accepted = tls_handshake::AcceptedConnection { stream, peer, slot };
             tasks.spawn(accepted.serve(gateway, tls.cloned(), until));
         }

@@ -145,7 +145,8 @@ async fn respond(
             Ok(acquired) => {
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
-                let (request_id, timeline) = (audit.request_id.clone(), audit.timeline.clone());
+                let request_id = audit.request_id.clone();
+                let timeline = audit.timeline.clone();
                 let handled = Box::pin(handle(
                     &gateway,
                     &connection,
@@ -233,7 +234,8 @@ fn record_outcome(
 /// Records a request's metrics and audit line. `real_status` differs from `status` only for an error inside a 200.
 fn record_request(audit: &mut RequestLog, status: u16, real_status: u16, progress: &BodyProgress) {
     let took = audit.took();
-    (audit.status, audit.bytes) = (real_status, progress.received());
+    audit.status = real_status;
+    audit.bytes = progress.received();
     metrics::request_done(audit.operation(), real_status, took);
     metrics::bytes_received(audit.operation(), progress.received());
     if audit.operation != "Health" {
@@ -356,7 +358,8 @@ async fn handle(
     let call = Box::new(call);
     audit.record_parameters(&call.parameters);
 
-    let (dialect, operation) = (call.dialect, call.routed.operation);
+    let dialect = call.dialect;
+    let operation = call.routed.operation;
     let progress = Arc::clone(&incoming.progress);
     // Box this future, because it contains those of all operations.
     let mut work = Box::pin(ops::run(call, incoming));
@@ -380,7 +383,8 @@ pub(super) async fn authenticate(
     audit: &mut RequestLog,
 ) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
-    let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
+    let id = auth.access_key_id();
+    let token = sigv4::session_token(parts)?;
     let key = match parts.extensions.get() {
         Some(DelegatedKey(key)) => Arc::clone(key),
         None => {

@@ -53,8 +53,10 @@ impl RequestLog {
 
     pub(super) fn trace_end(&self, gateway: &Gateway) {
         let coordinator = gateway.coordinator();
-        let (tracer, timings) = (coordinator.tracer(), self.timeline.0.lock());
-        let (cause, obstacle) = (timings.cause.clone(), timings.obstacle);
+        let tracer = coordinator.tracer();
+        let timings = self.timeline.0.lock();
+        let cause = timings.cause.clone();
+        let obstacle = timings.obstacle;
         let own = timings.waited[Wait::Client as usize] + timings.waited[Wait::RateLimit as usize];
         drop(timings);
 
@@ -104,8 +106,11 @@ impl RequestLog {
 
     /// Builds the request's trace entry, and passes it to the tracer.
     fn trace(&self, to: &Coordinator, status: u16, kept: Option<Severity>) -> TracedRequest {
-        let (mut it, mut timings) = (SPARE.take(), self.timeline.0.lock());
-        let (signer, bucket, key) = (self.signer.as_ref(), &self.bucket, &self.key);
+        let mut it = SPARE.take();
+        let mut timings = self.timeline.0.lock();
+        let signer = self.signer.as_ref();
+        let bucket = &self.bucket;
+        let key = &self.key;
         for (field, text) in [
             (&mut it.id, self.request_id.as_str()),
             (&mut it.operation, self.operation()),

@@ -54,7 +54,8 @@ pub(super) fn known_digests(
 /// are recognised by their bucket. Clones use hidden uploads too, which matters because a clone's bucket does not record that its
 /// source had versions from other stores.
 fn is_etag_reusable(source: &SourceObject) -> bool {
-    let (head, is_native) = (&source.version.head, !source.bucket.has_foreign_versions());
+    let head = &source.version.head;
+    let is_native = !source.bucket.has_foreign_versions();
     // With SSE-C and SSE-KMS, the copy's ETag is a keyed hash. Its input only has to identify the bytes, and need not be their
     // MD5.
     source.version.cipher.hides_digests

@@ -51,7 +51,8 @@ impl ObjectHandle<'_> {
         source: &SourceObject,
         labels: &Extensions,
     ) -> Result<LinkSource, OperationError> {
-        let (coordinator, head) = (self.coordinator(), &source.version.head);
+        let coordinator = self.coordinator();
+        let head = &source.version.head;
         if !coordinator.may_link() {
             return Ok(Err(MoveReason::Level));
         }
@@ -65,7 +66,8 @@ impl ObjectHandle<'_> {
             Err(error) => return Err(error.into()),
         };
 
-        let (class, mut reason) = (labels::storage_class(labels), MoveReason::Small);
+        let class = labels::storage_class(labels);
+        let mut reason = MoveReason::Small;
         for chunk in &list.chunks {
             match coordinator.check_link(chunk, class) {
                 Ok(()) => return Ok(Ok(list)),
@@ -129,7 +131,8 @@ impl ObjectHandle<'_> {
         let Some(whole) = WholeChunks::within(&list.chunks, &range.bytes) else {
             return Ok(Err(MoveReason::Cut));
         };
-        let (source, chunks) = (range.object, &list.chunks[whole.positions]);
+        let source = range.object;
+        let chunks = &list.chunks[whole.positions];
         if is_fragmented(chunks) {
             return Ok(Err(MoveReason::Small));
         }
@@ -224,7 +227,8 @@ impl ObjectHandle<'_> {
 /// Clients append by copying an object as one part and uploading another. Each such append leaves one more short chunk.
 fn is_fragmented(chunks: &[ChunkRef]) -> bool {
     let lengths = || chunks.iter().map(|it| u64::from(it.len));
-    let (total, longest) = (lengths().sum::<u64>(), lengths().max().unwrap_or(0));
+    let total = lengths().sum::<u64>();
+    let longest = lengths().max().unwrap_or(0);
     (chunks.len() as u64).saturating_sub(SHORT_CHUNKS_MAX) * longest > 4 * total
 }
 
@@ -241,7 +245,8 @@ impl SourceRange<'_> {
 impl WholeChunks {
     /// Finds the chunks that lie wholly within `range`, or `None` if there are none. The chunks must be encrypted.
     fn within(chunks: &[ChunkRef], range: &Range<u64>) -> Option<Self> {
-        let (mut found, mut end) = (None::<Self>, 0);
+        let mut found: Option<Self> = None;
+        let mut end = 0;
         for (position, chunk) in chunks.iter().enumerate() {
             let start = end;
             end += u64::from(chunk.seal()?.plain_len);
@@ -253,7 +258,8 @@ impl WholeChunks {
                     positions: position..position,
                     bytes: start..start,
                 });
-                (whole.positions.end, whole.bytes.end) = (position + 1, end);
+                whole.positions.end = position + 1;
+                whole.bytes.end = end;
             }
         }
         found

@@ -28,7 +28,8 @@ impl ObjectHandle<'_> {
             None => None,
         };
 
-        let (reason, size) = (lack_of_chunks(&source.head), source.head.size);
+        let reason = lack_of_chunks(&source.head);
+        let size = source.head.size;
         let has_no_chunks = source.head.body.named_chunks().len() == 0;
         let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
             let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
@@ -104,7 +105,8 @@ impl ObjectHandle<'_> {
         let copied = coordinator.copy_chunks(&chunks, &to).await;
         let body = copied.map_err(copy_failure)?;
         let chunks = body.chunks().to_vec();
-        let (list, key) = (BodyList { chunks, parts }, head.body.key().cloned());
+        let list = BodyList { chunks, parts };
+        let key = head.body.key().cloned();
         let placed = coordinator.body_place(&to.owner, list, key).await?;
         Ok((body, placed))
     }

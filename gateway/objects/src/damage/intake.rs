@@ -70,7 +70,8 @@ impl DamageLog {
         keys: &EnvelopeVerifier,
     ) -> Result<(), CatalogError> {
         let suspected = DamageRecord::suspected(suspicion, self.now_ms());
-        let (name, mut record) = (suspected.name(), suspected.clone());
+        let name = suspected.name();
+        let mut record = suspected.clone();
         let verdict = {
             let mut check = pin!(self.judge(&mut record, keys, true));
             match timeout(STORE_AFTER, &mut check).await {

@@ -166,7 +166,8 @@ impl DamageLog {
             return Ok(None);
         };
 
-        let (key, original_id) = (record.suspicion.key.clone(), state.original_id());
+        let key = record.suspicion.key.clone();
+        let original_id = state.original_id();
         record.suspicion.version = SuspectedVersion::Id(version.id);
         bucket.name.as_str().clone_into(&mut record.bucket);
         (VersionId::of(version, original_id).as_str()).clone_into(&mut record.version_id);
@@ -218,7 +219,8 @@ impl DamageLog {
             let began = Instant::now();
             let buckets = self.objects.catalog.list_buckets().await?;
             let names = buckets.iter().map(|it| (it.reference.id, it.name.clone()));
-            (known.by_id, known.listed) = (names.collect(), Some(began));
+            known.by_id = names.collect();
+            known.listed = Some(began);
         }
         Ok(known.by_id.get(&id).cloned())
     }
@@ -228,7 +230,9 @@ impl DamageLog {
         bucket: &Bucket,
         suspicion: &Suspicion,
     ) -> Result<Option<KeyState>, ReadError> {
-        let (coordinator, bucket, key) = (self.coordinator(), bucket.reference, &suspicion.key);
+        let coordinator = self.coordinator();
+        let bucket = bucket.reference;
+        let key = &suspicion.key;
         let bucket = bucket.with_hidden();
         let id = match suspicion.version {
             SuspectedVersion::Newest => {
@@ -268,7 +272,8 @@ impl DamageLog {
         found: &Found,
         keys: &EnvelopeVerifier,
     ) -> Result<Verdict, CheckError> {
-        let (coordinator, bucket) = (self.coordinator(), found.bucket.reference);
+        let coordinator = self.coordinator();
+        let bucket = found.bucket.reference;
         let is_inline = found.head.inline_len() > 0;
         if is_inline {
             let id = found.to_check.version.id;
@@ -338,7 +343,8 @@ impl DamageLog {
                 return self.put(name, &record).await.map(|()| Some(record));
             }
             _ => {
-                let (key, version) = (&record.suspicion.key, &record.version_id);
+                let key = &record.suspicion.key;
+                let version = &record.version_id;
                 tracing::error!(bucket = %record.bucket, %key, %version, why = %record.reason, "a version is damaged; see `ringfort damage list`");
             }
         }

@@ -75,7 +75,8 @@ impl DamageLog {
 
     /// Groups the open records by cause. Counts at most one page of records for each cause.
     async fn groups(&self) -> Result<Vec<DamageGroup>, CatalogError> {
-        let (mut folders, mut after) = (BTreeMap::new(), None::<String>);
+        let mut folders = BTreeMap::new();
+        let mut after: Option<String> = None;
         while folders.len() < GROUPS_MAX {
             let (names, has_more) = self.names(OPEN, after.as_deref(), NAMES_PER_PAGE).await?;
             after = names.last().filter(|_| has_more).cloned();

@@ -125,7 +125,8 @@ impl DamageLog {
             true => self.read_task(Task::Versions).await?.1,
             false => TaskRecord::default(),
         };
-        let (running, finished) = (record.running.as_ref(), record.finished.as_ref());
+        let running = record.running.as_ref();
+        let finished = record.finished.as_ref();
         let confirming = finished.filter(|pass| pass.era == self.era());
         Ok(VerificationState {
             period_ms: self.period_ms(Task::Versions),
@@ -146,7 +147,8 @@ impl DamageLog {
         names: &[String],
         total: u64,
     ) -> Result<bool, CatalogError> {
-        let (environment, keys) = (self.coordinator().environment(), &self.keys());
+        let environment = self.coordinator().environment();
+        let keys = &self.keys();
         let is_drawn = || environment.random_below(total.max(1)) < TIER_READS_PER_PASS;
         let checks = names
             .iter()
@@ -206,7 +208,8 @@ impl SharedJob for Passes {
     }
 
     async fn list(&self) -> Result<Vec<Task>, Interrupted> {
-        let (log, mut tasks) = (&self.0, Vec::new());
+        let log = &self.0;
+        let mut tasks = Vec::new();
         if !log.is_durable() {
             return Ok(tasks);
         }
@@ -220,9 +223,11 @@ impl SharedJob for Passes {
     }
 
     async fn run(&self, task: &Task, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let (log, task) = (&self.0, *task);
+        let log = &self.0;
+        let task = *task;
         let (register, mut record) = log.read_task(task).await?;
-        let (now_ms, era) = (log.now_ms(), log.era());
+        let now_ms = log.now_ms();
+        let era = log.era();
         if !record.is_due(log.period_ms(task), now_ms, era) {
             return Ok(Step::Done);
         }
@@ -324,7 +329,8 @@ impl PassSteps<'_> {
         let page = match scheduled_page(&log.objects, cursor).await {
             Ok(page) => page,
             Err(VerifyError::Cursor) => {
-                (pass.position, pass.versions) = (Position::Versions(None), 0);
+                pass.position = Position::Versions(None);
+                pass.versions = 0;
                 return Ok((Step::More, 0));
             }
             Err(error) => return Err(error.to_string()),

@@ -75,7 +75,8 @@ impl ObjectHandle<'_> {
 
     /// Wraps `body` so that the version is reported to the damage log if the stream finds it missing or damaged.
     pub(crate) fn watched(&self, head: &ObjectHead, body: BodyStream) -> BodyStream {
-        let (coordinator, suspicion) = (self.coordinator().clone(), self.suspicion(head));
+        let coordinator = self.coordinator().clone();
+        let suspicion = self.suspicion(head);
         Box::pin(body.inspect_err(move |error| {
             if matches!(error, ReadError::Corrupt(_)) {
                 coordinator.suspect_damage(suspicion.clone());

@@ -193,7 +193,8 @@ impl Append<'_> {
             }
             round.reservation.reserve(usage)?;
             let head = state.head.insert(Box::new(object.head.clone()));
-            (head.version, head.modified_ms) = (version.id, version.made_ms);
+            head.version = version.id;
+            head.modified_ms = version.made_ms;
             body = object.inline_body();
         }
 

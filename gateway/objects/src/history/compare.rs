@@ -61,14 +61,16 @@ impl Objects {
         to: Moment,
         range: KeyRange<'a>,
     ) -> Result<DiffPage, OperationError> {
-        let (mut page, mut changed) = (DiffPage::default(), Vec::new());
+        let mut page = DiffPage::default();
+        let mut changed = Vec::new();
         let visit = |history: &KeyHistory| {
             if let Moment::Date(at_ms) = from
                 && (history.versions.last()).is_none_or(|it| it.modified_ms > at_ms)
             {
                 changed.push((history.clone(), at_ms));
             }
-            let (from, to) = (history.object_at(from), history.object_at(to));
+            let from = history.object_at(from);
+            let to = history.object_at(to);
             match change_of(from, to) {
                 Some(kind) => page.changes.push(KeyDifference {
                     key: history.key.to_string(),
@@ -101,7 +103,8 @@ impl Objects {
     ) -> Result<PastPage, OperationError> {
         let mut page = PastPage::default();
         let visit = |history: &KeyHistory| {
-            let (key, then) = (history.key.as_str(), history.object_at(Moment::Date(at_ms)));
+            let key = history.key.as_str();
+            let then = history.object_at(Moment::Date(at_ms));
             let folder = folder_of(key, range.prefix).filter(|_| then.is_some());
             if let Some(folder) = folder {
                 page.folders.push(folder.to_owned());
@@ -157,7 +160,8 @@ impl Objects {
         range: KeyRange<'_>,
         mut visit: impl FnMut(&KeyHistory) -> (usize, Option<String>) + Send,
     ) -> Result<Option<String>, OperationError> {
-        let (began, mut after) = (Instant::now(), range.after.map(str::to_owned));
+        let began = Instant::now();
+        let mut after = range.after.map(str::to_owned);
         loop {
             let listed = self
                 .histories(&bucket.with_hidden(), range.prefix, after.as_deref())

@@ -137,8 +137,10 @@ impl Insert<'_> {
                 .reserve(UsageDelta::of_object(head.size))?;
         }
 
-        let (mut merges, mut versions) = (state.merges(), state.versions());
-        (merges.reserved, merges.inserted) = (None, Some(self.id));
+        let mut merges = state.merges();
+        let mut versions = state.versions();
+        merges.reserved = None;
+        merges.inserted = Some(self.id);
         versions.null = versions.null.or(version.is_null.then_some(self.id));
         state.set_merges(&merges);
         state.note_versions(versions);
@@ -167,7 +169,8 @@ impl Insert<'_> {
         let mut row = KeyState::default();
         if let Some(object) = &self.replica.object {
             let head = row.head.insert(Box::new(object.head.clone()));
-            (head.version, head.modified_ms) = (version.id, version.made_ms);
+            head.version = version.id;
+            head.modified_ms = version.made_ms;
         }
         row.set_versions(Versions {
             newest: Some(version),

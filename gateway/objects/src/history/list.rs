@@ -74,7 +74,8 @@ impl Objects {
         after_key: Option<&str>,
     ) -> Result<HistoryPage, OperationError> {
         let after = after_key.map_or(After::Start, |key| After::Prefix(format!("{key}\0")));
-        let (mut after, mut keys) = (Some(AfterVersion::Key(after)), Vec::new());
+        let mut after = Some(AfterVersion::Key(after));
+        let mut keys = Vec::new();
         while let Some(from) = after.take_if(|_| keys.is_empty()) {
             after = self
                 .add_page(bucket, prefix, from, usize::MAX, &mut keys)
@@ -162,7 +163,8 @@ impl HistoryHandle<'_> {
     /// The newest `limit` versions of the key, oldest first.
     #[boxed]
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
-        let (handle, mut keys) = (self.0, Vec::new());
+        let handle = self.0;
+        let mut keys = Vec::new();
         // A key with a NUL cannot exist. Do not look it up, because the rows of other keys' older versions have such names.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);

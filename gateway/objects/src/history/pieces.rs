@@ -175,7 +175,8 @@ impl ObjectHandle<'_> {
 
         let owner = BodyOwner::Upload(id);
         if open.is_expired(self.now_ms(), RENEW_EVERY_MS) {
-            let (coordinator, row) = (self.coordinator(), self.row());
+            let coordinator = self.coordinator();
+            let row = self.row();
             let renewed = coordinator.renew_rewrite(self.bucket.reference, &row, owner);
             renewed.await?;
         }
@@ -217,16 +218,15 @@ impl ObjectHandle<'_> {
         let history = HistoryHandle(*self);
         history.check::<OperationError>(version, Some(object))?;
 
-        let (mut parts, mut checksums) = (replica.parts.clone(), replica.checksums.clone());
+        let mut parts = replica.parts.clone();
+        let mut checksums = replica.checksums.clone();
         if upload.is_sealed_by_customer() {
             self.check_customer_keys_allowed()?;
         } else {
             // Only the checksums of the object's own algorithm were verified.
             checksums.truncate(1);
-            let (cipher, environment) = (
-                self.cipher_of(&upload).await?,
-                self.coordinator().environment(),
-            );
+            let cipher = self.cipher_of(&upload).await?;
+            let environment = self.coordinator().environment();
             let algorithm = checksums.first().map(|it| it.algorithm);
             for (number, part) in (1..).zip(&mut parts) {
                 part.number = number;
@@ -244,7 +244,8 @@ impl ObjectHandle<'_> {
 
         let body = placed.place().clone();
         let mut head = upload.head(object, body.clone());
-        (head.checksums, head.extensions) = (checksums, object.labels.clone());
+        head.checksums = checksums;
+        head.extensions = object.labels.clone();
         let label = upload.header.extensions.bytes(ExtensionTag::KMS_LABEL);
         head.extensions
             .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));
@@ -354,7 +355,8 @@ impl ObjectHandle<'_> {
         };
         header.extensions.set(KEY, key.as_ref());
 
-        let (coordinator, row) = (self.coordinator(), self.row());
+        let coordinator = self.coordinator();
+        let row = self.row();
         let opened = coordinator.open_rewrite(self.bucket.reference, &row, name, true);
         let Some(BodyOwner::Upload(id)) = opened.await? else {
             return Err(S3Error::kept_changing().into());
@@ -390,10 +392,8 @@ impl ObjectHandle<'_> {
             part: Some(part),
             is_hidden: true,
         };
-        let (operation, chunks) = (
-            self.coordinator().operation(None),
-            PendingChunks { body, list: None },
-        );
+        let operation = self.coordinator().operation(None);
+        let chunks = PendingChunks { body, list: None };
         let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
         committed.await.map(drop)
     }
@@ -423,7 +423,8 @@ fn units_of(part: &PartHead) -> u16 {
 }
 
 fn digest_of(chunks: &[ChunkRef]) -> [u8; 16] {
-    let (mut hasher, mut digest) = (blake3::Hasher::new(), [0; 16]);
+    let mut hasher = blake3::Hasher::new();
+    let mut digest = [0; 16];
     hasher
         .update(&encode(&chunks))
         .finalize_xof()
@@ -433,7 +434,9 @@ fn digest_of(chunks: &[ChunkRef]) -> [u8; 16] {
 
 /// Returns the chunks of the whole body, or `Err` with the missing units. A piece that begins inside another piece is ignored.
 fn join(parts: Vec<ListedPart>, units: u16) -> Result<Vec<ChunkRef>, Vec<Range<u16>>> {
-    let (mut chunks, mut missing, mut next) = (Vec::new(), Vec::new(), 0);
+    let mut chunks = Vec::new();
+    let mut missing = Vec::new();
+    let mut next = 0;
     for ListedPart { number, part, .. } in parts {
         let Some(first) = number.checked_sub(FIRST_PIECE).filter(|it| *it >= next) else {
             continue;

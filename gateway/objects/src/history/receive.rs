@@ -71,7 +71,8 @@ impl ObjectHandle<'_> {
         if sizes.is_empty() {
             sizes.push(replica.size);
         }
-        let (history, (parts, received)) = (HistoryHandle(*self), mpsc::channel(1));
+        let history = HistoryHandle(*self);
+        let (parts, received) = mpsc::channel(1);
         let appending = history.append_object(version, object, stream_of(received));
         let splitting = async {
             split(source, sizes, parts).await?;
@@ -132,7 +133,8 @@ impl ObjectHandle<'_> {
         merge: &LabelMerge,
     ) -> Result<bool, OperationError> {
         self.check_labels(&merge.labels, encode(&merge.stamps).len())?;
-        let (now_ms, is_two_way) = (self.now_ms(), self.is_replicated());
+        let now_ms = self.now_ms();
+        let is_two_way = self.is_replicated();
         let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
             Ok(merge.apply(&mut head.extensions, now_ms, is_two_way))
         });
@@ -238,7 +240,8 @@ impl ObjectHandle<'_> {
             is_etag_opaque,
         } = &replica.body
         {
-            (object.encryption, object.is_etag_opaque) = (encryption.clone(), *is_etag_opaque);
+            object.encryption = encryption.clone();
+            object.is_etag_opaque = *is_etag_opaque;
             object.checksum = replica.checksums.first().cloned();
         }
         Ok(object)
@@ -357,7 +360,8 @@ impl ObjectHandle<'_> {
     ) -> Result<(BodyPlace, PendingChunks), OperationError> {
         let importing = self.import_chunks(owner, extensions, replica.size, source);
         let writer = importing.await?;
-        let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
+        let coordinator = self.coordinator();
+        let owner = self.chunk_owner(owner)?;
         if replica.size == 0 && replica.parts.is_empty() {
             return Ok((BodyPlace::sealed_inline(key), PendingChunks::default()));
         }
@@ -388,7 +392,8 @@ impl ObjectHandle<'_> {
             .coordinator()
             .body_writer(self.chunk_owner(owner)?, 0, None)
             .in_class(labels::storage_class(extensions));
-        let (mut received, mut left) = (IncomingChunk::default(), size);
+        let mut received = IncomingChunk::default();
+        let mut left = size;
         while let Some(bytes) = source.next_bytes().await? {
             let stored = writer.import_sealed(&mut received, &bytes).await?;
             let rest = stored.and_then(|stored| left.checked_sub(stored));

@@ -144,7 +144,8 @@ impl ReplicaLabels {
         let before = Self::of(extensions).digest();
         labels::set_tags(extensions, &self.tags);
         set_lock(extensions, &self.lock_after(lock(extensions), now_ms));
-        let (after, mut state) = (Self::of(extensions), ReplicationState::of(extensions));
+        let after = Self::of(extensions);
+        let mut state = ReplicationState::of(extensions);
         let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
         for digest in delivered.chain([&mut state.received]).flatten() {
             // Leave the digest stale if an unsent local change has survived, such as a lock that the sender lacks. That change

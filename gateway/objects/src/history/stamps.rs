@@ -43,7 +43,8 @@ impl Stamp {
         let highest = self.seen.iter().map(|it| it.0).max().unwrap_or(0);
         let change = (highest.saturating_add(1), site);
         self.include(&[change]);
-        (self.at_ms, self.set_by) = (now_ms, Some(change));
+        self.at_ms = now_ms;
+        self.set_by = Some(change);
     }
 
     fn include(&mut self, changes: &[(u64, SiteId)]) {
@@ -82,7 +83,8 @@ impl Stamp {
     pub(super) fn join(&mut self, sent: &Self, is_taken: bool) {
         self.include(&sent.seen);
         if is_taken {
-            (self.at_ms, self.set_by) = (sent.at_ms, sent.set_by);
+            self.at_ms = sent.at_ms;
+            self.set_by = sent.set_by;
         }
     }
 }
@@ -130,15 +132,12 @@ pub struct LabelMerge {
 impl LabelMerge {
     /// Merges these labels into an object's extensions, and returns whether anything changed.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64, is_two_way: bool) -> bool {
-        let (before, held) = (ReplicaLabels::of(extensions), extensions.clone());
-        let (mut stamps, mut locked) = (
-            before.stamps.clone(),
-            self.labels.lock_after(lock(extensions), now_ms),
-        );
-        let (takes_tags, takes_hold) = (
-            self.takes_tags(&before, now_ms, is_two_way),
-            self.takes_hold(&before),
-        );
+        let before = ReplicaLabels::of(extensions);
+        let held = extensions.clone();
+        let mut stamps = before.stamps.clone();
+        let mut locked = self.labels.lock_after(lock(extensions), now_ms);
+        let takes_tags = self.takes_tags(&before, now_ms, is_two_way);
+        let takes_hold = self.takes_hold(&before);
 
         if takes_tags {
             labels::set_tags(extensions, &self.labels.tags);
@@ -170,7 +169,8 @@ impl LabelMerge {
     }
 
     fn takes_tags(&self, held: &ReplicaLabels, now_ms: u64, is_two_way: bool) -> bool {
-        let (ours, theirs) = (&held.stamps.tags, &self.stamps.tags);
+        let ours = &held.stamps.tags;
+        let theirs = &self.stamps.tags;
         let names = [encode(&held.tags), encode(&self.labels.tags)];
         let dated = |stamp: &Stamp, index: usize| Dated {
             at_ms: stamp.at_ms,
@@ -201,7 +201,8 @@ impl LabelMerge {
     }
 
     fn takes_hold(&self, held: &ReplicaLabels) -> bool {
-        let (ours, theirs) = (&held.stamps.hold, &self.stamps.hold);
+        let ours = &held.stamps.hold;
+        let theirs = &self.stamps.hold;
         if ours.seen.is_empty() {
             return held.legal_hold != Some(true) || self.may_release;
         }
@@ -226,10 +227,8 @@ impl TagsThere {
     /// Decides who set the copy's tags, `there`, which must be sorted.
     #[must_use]
     pub fn of(extensions: &Extensions, there: &Tags) -> Self {
-        let (earlier, here) = (
-            earlier_tags(extensions),
-            tags_digest(&labels::tags(extensions)),
-        );
+        let earlier = earlier_tags(extensions);
+        let here = tags_digest(&labels::tags(extensions));
         let is_known = (1..EARLIER_MAX).contains(&earlier.len());
         match tags_digest(there) {
             there if there == here || !is_known || earlier.contains(&there) => Self::Ours,
@@ -254,7 +253,8 @@ fn tags_digest(tags: &Tags) -> u64 {
 /// Remembers a digest of an object's previous tags, so that [`TagsThere`] can tell replicated tags from those of a remote client.
 /// This matters only for third-party stores, whose deliveries are the ones with an ETag.
 fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
-    let (labels, mut earlier) = (ReplicaLabels::of(before), earlier_tags(before));
+    let labels = ReplicaLabels::of(before);
+    let mut earlier = earlier_tags(before);
     let deliveries = ReplicationState::of(before).deliveries;
     let mut plain = deliveries
         .iter()
@@ -287,10 +287,8 @@ impl ObjectHandle<'_> {
         if !has_copies || !catalog.supports(ExtensionTag::TAG_STAMP) {
             return;
         }
-        let (site, mut stamps) = (
-            site_id(&incarnation(catalog, self.bucket)),
-            LabelStamps::of(before),
-        );
+        let site = site_id(&incarnation(catalog, self.bucket));
+        let mut stamps = LabelStamps::of(before);
         match self.actor.operation() {
             Operation::PutObjectTagging | Operation::DeleteObjectTagging => {
                 stamps.tags.advance(site, self.now_ms())

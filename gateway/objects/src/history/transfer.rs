@@ -81,7 +81,8 @@ impl Transfer<'_> {
             .boxed();
         let first = written.try_next().await?;
         let first = first.ok_or_else(|| AppendError::mismatch("length"))?;
-        let (mut body, mut digests) = (first.body, vec![first.digests]);
+        let mut body = first.body;
+        let mut digests = vec![first.digests];
         while let Some(part) = written.try_next().await? {
             body.append_chunks(part.body);
             digests.push(part.digests);

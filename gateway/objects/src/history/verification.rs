@@ -43,8 +43,9 @@ impl ObjectHandle<'_> {
     ) -> Result<PieceStatus, OperationError> {
         let id = upload.id;
         let start = || {
-            let (objects, bucket, key) =
-                (self.objects.clone(), self.bucket.clone(), self.key.clone());
+            let objects = self.objects.clone();
+            let bucket = self.bucket.clone();
+            let key = self.key.clone();
             let parts = parts.to_vec();
             let task = spawn_boxed(async move {
                 let handle = objects.object(&System, &bucket, &key);
@@ -116,7 +117,8 @@ impl ObjectHandle<'_> {
         if sizes.is_empty() {
             sizes.push(object.size);
         }
-        let (mut digests, mut rest) = (Vec::new(), Bytes::new());
+        let mut digests = Vec::new();
+        let mut rest = Bytes::new();
         for size in sizes {
             let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
             digests.push(hash_body(&mut body, &mut rest, size, decoder).await?);

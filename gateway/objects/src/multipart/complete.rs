@@ -69,7 +69,8 @@ impl ObjectHandle<'_> {
             .upload_cipher(upload, &options.encryption, KeyUse::Checksums)
             .await?;
 
-        let (mut listed, mut stored) = (Cow::from(&options.parts), self.all_parts(id).await?);
+        let mut listed = Cow::from(&options.parts);
+        let mut stored = self.all_parts(id).await?;
         stored.retain(|it| upload.has_key_of(&it.part));
         let digests = part_digests(&options.parts, &stored);
         for it in &mut stored {

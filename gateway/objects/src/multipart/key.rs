@@ -69,7 +69,8 @@ impl ObjectHandle<'_> {
             let origin = KeyOrigin::Source(self.coordinator().environment().random_id());
             mutation.adopted = Some((self.wrap_anew(key).await?, origin));
         }
-        let (operation, chunks) = (self.coordinator().operation(None), PendingChunks::default());
+        let operation = self.coordinator().operation(None);
+        let chunks = PendingChunks::default();
         let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
         let state = match committed.await?.outcome {
             Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. } => Some(state),

@@ -140,7 +140,8 @@ impl ObjectHandle<'_> {
             links = Err(MoveReason::UploadKey);
         }
 
-        let (body_options, algorithm) = (part_options(&upload, &cipher), part_algorithm(&upload));
+        let body_options = part_options(&upload, &cipher);
+        let algorithm = part_algorithm(&upload);
         let written = self
             .copy_body(body_options, source, links, range, algorithm)
             .await?;

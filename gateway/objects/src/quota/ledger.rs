@@ -101,7 +101,8 @@ impl Ledger {
             let is_within = |limit| sum + i128::from(growth) <= i128::from(limit);
             growth <= 0 || limit.is_none_or(is_within)
         };
-        let (since, open) = (self.since, self.open);
+        let since = self.since;
+        let open = self.open;
         let objects = [since.objects, open.objects];
         fits(quota.objects, counted.objects, objects, growth.objects)
             && fits(

@@ -177,7 +177,8 @@ impl Quotas {
             Some(known) => {
                 // Mark the stale entry as fresh, so that the next writes do not start lookups too.
                 self.cache_quota(account, known.quota);
-                let (quotas, account) = (Arc::clone(self), account.to_owned());
+                let quotas = Arc::clone(self);
+                let account = account.to_owned();
                 spawn_boxed(async move { quotas.look_up(&account).await });
                 known.quota
             }
@@ -248,7 +249,8 @@ impl Quotas {
     /// Asks the storage nodes for the usage if the last count is stale. Waits for the result only if there is no recent count.
     async fn refresh(self: &Arc<Self>, limit: &QuotaLimit) {
         let (is_known, is_due) = {
-            let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
+            let ledger = limit.held.ledger.lock();
+            let now = Instant::now();
             let is_known = ledger.is_counted() && !ledger.is_older_than(2 * CACHE_TTL, now);
             // Writes that arrive during the first count wait for it too.
             let is_first = !ledger.is_counted() && !ledger.is_older_than(LOOKUP_TIMEOUT, now);
@@ -257,7 +259,8 @@ impl Quotas {
         if !is_due {
             return;
         }
-        let (quotas, limit) = (Arc::clone(self), limit.clone());
+        let quotas = Arc::clone(self);
+        let limit = limit.clone();
         let counting = spawn_boxed(async move { quotas.count(&limit, CACHE_TTL).await });
         if !is_known {
             // After the timeout, the count continues in the background.
@@ -270,7 +273,8 @@ impl Quotas {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
         {
-            let (mut ledger, now) = (limit.held.ledger.lock(), Instant::now());
+            let mut ledger = limit.held.ledger.lock();
+            let now = Instant::now();
             // A count that began while this one waited is good enough.
             let good_for = good_for.max(now.saturating_duration_since(asked));
             if !ledger.is_older_than(good_for, now) {

@@ -56,7 +56,8 @@ impl Objects {
         free_bytes: Option<u64>,
     ) -> Result<BucketRestorePage, OperationError> {
         self.check_rewind(bucket, request)?;
-        let (snapshot, reader) = (snapshot_of(bucket, request), format!("/{}", request.prefix));
+        let snapshot = snapshot_of(bucket, request);
+        let reader = format!("/{}", request.prefix);
         let pinned = snapshot.filter(|_| !request.is_preview);
         if let Some(it) = pinned {
             self.catalog.pin_snapshot(bucket, it, &reader, true).await?;
@@ -76,8 +77,10 @@ impl Objects {
             cursor.pass = Pass::Check;
         }
 
-        let (mut page, is_first) = (BucketRestorePage::default(), cursor.after.is_none());
-        let (all, after) = (bucket.with_hidden(), cursor.after.as_deref());
+        let mut page = BucketRestorePage::default();
+        let is_first = cursor.after.is_none();
+        let all = bucket.with_hidden();
+        let after = cursor.after.as_deref();
         let listed = self.histories(&all, &request.prefix, after).await?;
         loop {
             let pass = self.rewind_keys(bucket, request, &listed, budget, &mut cursor, &mut page);
@@ -131,14 +134,15 @@ impl Objects {
     ) -> Option<String> {
         let then =
             snapshot_of(bucket, request).map_or(Moment::Date(request.to_ms), Moment::Snapshot);
-        let (mut keys, is_marker_pass) =
-            (Vec::from_iter(&listed.keys), cursor.pass == Pass::Markers);
+        let mut keys = Vec::from_iter(&listed.keys);
+        let is_marker_pass = cursor.pass == Pass::Markers;
         keys.retain(|it| {
             let needs_marker = it.object_at(then).is_none();
             request.is_preview || needs_marker == is_marker_pass
         });
 
-        let (mut request, began) = (request.clone(), Instant::now());
+        let mut request = request.clone();
+        let began = Instant::now();
         request.is_preview |= cursor.pass == Pass::Check;
         let results = stream::iter(0..keys.len())
             .take_while(|index| future::ready(*index == 0 || began.elapsed() < budget))
@@ -230,7 +234,8 @@ impl Objects {
             return Ok(true);
         }
 
-        let (began, mut after) = (Instant::now(), None::<String>);
+        let began = Instant::now();
+        let mut after: Option<String> = None;
         loop {
             let page = self
                 .histories(bucket, &request.prefix, after.as_deref())

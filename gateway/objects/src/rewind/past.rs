@@ -45,7 +45,8 @@ impl ObjectHandle<'_> {
         let holder = if state.versions().newest.map(|it| it.id) == Some(next.position) {
             state
         } else {
-            let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+            let coordinator = self.coordinator();
+            let bucket = self.bucket.reference;
             let read = coordinator.read_version(bucket, self.key, next.position);
             read.await?.ok_or_else(super::key::changed_meanwhile)?
         };
@@ -64,7 +65,8 @@ impl ObjectHandle<'_> {
     /// Whether a lifecycle rule could by now have expired a version of this key that was replaced at `replaced_ms`, whatever its
     /// size and tags.
     fn may_have_expired(&self, replaced_ms: u64) -> bool {
-        let (day, key) = (self.objects.lifecycle_day(), self.key.as_str());
+        let day = self.objects.lifecycle_day();
+        let key = self.key.as_str();
         self.bucket
             .lifecycle
             .as_ref()

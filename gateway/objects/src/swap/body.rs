@@ -105,7 +105,8 @@ impl ObjectHandle<'_> {
             .await?;
         let to = self.new_cipher(&request, None).await?;
 
-        let (coordinator, row) = (self.coordinator(), self.row());
+        let coordinator = self.coordinator();
+        let row = self.row();
         // Only a swap of the newest version can carry an inline body. For an older version, even a small body goes into a chunk.
         let stays_inline = version.head.body.is_inline()
             && version.row == row
@@ -162,8 +163,9 @@ impl ObjectHandle<'_> {
         swap: &BodySwap<'_>,
         upload: BodyOwner,
     ) -> Result<Result<RewriteOutcome, WriteError>, OperationError> {
-        let (coordinator, row, mut bucket) =
-            (self.coordinator(), self.row(), self.bucket.reference);
+        let coordinator = self.coordinator();
+        let row = self.row();
+        let mut bucket = self.bucket.reference;
         let mut swapped = self.commit_swap(self.bucket, swap).await;
         if swapped == Err(WriteError::BucketChanged) {
             let current = self.current_bucket().await?;
@@ -216,8 +218,9 @@ impl ObjectHandle<'_> {
         stays_inline: bool,
         limiter: &RateLimiter,
     ) -> Result<StagedBody, OperationError> {
-        let (coordinator, old, chunk_owner) =
-            (self.coordinator(), version.head, self.chunk_owner(owner)?);
+        let coordinator = self.coordinator();
+        let old = version.head;
+        let chunk_owner = self.chunk_owner(owner)?;
         let mut new = ObjectHead {
             owner,
             ..(*old).clone()
@@ -296,7 +299,8 @@ impl ObjectHandle<'_> {
 
     /// Reads the new body as a client would, from its manifest alone.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
-        let (coordinator, new) = (self.coordinator(), &staged.new);
+        let coordinator = self.coordinator();
+        let new = &staged.new;
         let limiter = coordinator.rewrite_limiter();
         let Some(digest) = staged.digest else {
             let chunks = coordinator.data_chunks(&new.body, new.size).await?;

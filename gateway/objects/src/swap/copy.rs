@@ -93,7 +93,8 @@ impl ObjectHandle<'_> {
         owner: BodyOwner,
         limiter: &RateLimiter,
     ) -> Result<(Body, PlacedBody), OperationError> {
-        let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
+        let coordinator = self.coordinator();
+        let owner = self.chunk_owner(owner)?;
         let BodyList { chunks, parts } = from.body_list(head).await?;
         let (chunks, stored) = match self.remote_body(head).await? {
             Some(remote) => {

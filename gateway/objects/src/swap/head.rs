@@ -36,7 +36,8 @@ impl ObjectHandle<'_> {
             return Ok(RewriteOutcome::Unchanged);
         };
 
-        let (kms, bucket) = (self.objects.catalog.kms(), self.bucket.reference);
+        let kms = self.objects.catalog.kms();
+        let bucket = self.bucket.reference;
         let envelope = Envelope::decode(encoded).map_err(kms_failure)?;
         let rewrapped = kms
             .rewrap(&envelope, bucket.id)

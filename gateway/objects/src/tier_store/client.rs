@@ -181,13 +181,15 @@ impl TierClient {
     /// Returns the key prefix for everything that a cluster writes to this tier in one era. (`unsafe-recover` begins a new era.)
     /// Nothing else is stored under that prefix.
     pub fn folder(&self, cluster: ClusterId, era: Era) -> String {
-        let (prefix, tier) = (&self.definition.prefix, self.name());
+        let prefix = &self.definition.prefix;
+        let tier = self.name();
         format!("{prefix}{cluster}/{tier}/{}/", era.0)
     }
 
     /// The store's key for a piece of a body.
     pub fn key_of(&self, name: RemoteName, piece: Piece) -> String {
-        let (folder, id) = (self.folder(name.cluster, name.era), name.id);
+        let folder = self.folder(name.cluster, name.era);
+        let id = name.id;
         let [first, ..] = id.0;
         match piece {
             Piece::Segment(number) => format!("{folder}{first:02x}/{id}.{number}"),
@@ -307,7 +309,8 @@ impl TierClient {
     }
 
     fn lifecycle_rule_error(&self, effect: &str) -> ReadError {
-        let (tier, bucket) = (self.name(), &self.definition.bucket);
+        let tier = self.name();
+        let bucket = &self.definition.bucket;
         let why = format!(
             "{Tier} {tier}: a lifecycle rule of the remote bucket {bucket} {effect}, which are the only copies: remove that rule"
         );
@@ -346,7 +349,8 @@ impl TierClient {
         folder: &str,
         keys: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, u64>, ReadError> {
-        let (mut sizes, mut after) = (BTreeMap::new(), String::new());
+        let mut sizes = BTreeMap::new();
+        let mut after = String::new();
         for key in keys {
             if *key <= after {
                 continue;
@@ -378,7 +382,8 @@ impl TierClient {
         let error = match outcome {
             Ok(value) => {
                 let mut health = self.health.lock();
-                (health.answered, health.error) = (Some(Instant::now()), None);
+                health.answered = Some(Instant::now());
+                health.error = None;
                 return Ok(value);
             }
             Err(error) => error,

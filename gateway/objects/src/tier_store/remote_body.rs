@@ -314,10 +314,8 @@ impl FrameReader {
     /// Returns the offset in the current segment at which the last wanted frame ends.
     fn end_in_segment(&self) -> u64 {
         let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
-        let (mut end, mut wanted) = (
-            self.body.offset_of(self.index),
-            self.offset + self.remaining,
-        );
+        let mut end = self.body.offset_of(self.index);
+        let mut wanted = self.offset + self.remaining;
         for chunk in &self.body.list.chunks[self.index..last] {
             let len = clamped(wanted).min(plain_len(chunk));
             end += u64::from(chunk.frames_of(&(0..len)).end);
@@ -339,7 +337,8 @@ impl ChunkReader {
         let Some(index) = self.indexes.next() else {
             return Ok(None);
         };
-        let (chunk, number) = (self.body.list.chunks[index], index / SEGMENT_CHUNKS);
+        let chunk = self.body.list.chunks[index];
+        let number = index / SEGMENT_CHUNKS;
         let mut download = match self.download.take() {
             Some(download) if !index.is_multiple_of(SEGMENT_CHUNKS) => download,
             _ => {

@@ -302,7 +302,8 @@ fn suspicion(
             _ => return None,
         },
     };
-    let (bucket, id) = (checker.bucket.id, to_check.version.id);
+    let bucket = checker.bucket.id;
+    let id = to_check.version.id;
     Some(Suspicion {
         chunk,
         ..Suspicion::of_version(bucket, &to_check.key, id, FoundBy::Verify)
@@ -311,7 +312,8 @@ fn suspicion(
 
 /// Groups the listed objects into batches, in order. Consecutive small objects share a batch, and each large one gets its own.
 fn batches(entries: Vec<WalkedVersion>) -> Vec<Vec<VersionToCheck>> {
-    let (mut batches, mut was_small) = (Vec::<Vec<VersionToCheck>>::new(), false);
+    let mut batches = Vec::<Vec<VersionToCheck>>::new();
+    let mut was_small = false;
     for entry in entries {
         let is_small = entry.size() <= SMALL_BYTES;
         let to_check = VersionToCheck {

@@ -211,13 +211,17 @@ impl VersionChecker<'_> {
             .coordinator
             .data_chunks(&stored.body, stored.size)
             .await?;
-        let (began, mut next, mut bytes) = (Instant::now(), to_check.first_chunk, 0);
+        let began = Instant::now();
+        let mut next = to_check.first_chunk;
+        let mut bytes = 0;
         if let Depth::Chunk(id) = self.depth {
             chunks.retain(|chunk| chunk.id == id || chunk.id.0 == chunk_of(id.0));
             next = 0;
         }
 
-        let (mut parity_samples, mut indexed, first) = (0, BTreeSet::new(), next);
+        let mut parity_samples = 0;
+        let mut indexed = BTreeSet::new();
+        let first = next;
         for batch in chunks
             .get(next..)
             .unwrap_or_default()
@@ -273,8 +277,10 @@ impl VersionChecker<'_> {
         }
 
         let remote = self.tiers.open_body_fresh(body, size).await?;
-        let (count, began) = (remote.list.chunks.len(), Instant::now());
-        let (mut next, mut bytes) = (to_check.first_chunk, 0);
+        let count = remote.list.chunks.len();
+        let began = Instant::now();
+        let mut next = to_check.first_chunk;
+        let mut bytes = 0;
         let mut stored = remote.clone().chunks(self.coordinator, next..count);
         while next < count {
             if self.is_quick() {
