@@ -299,7 +299,7 @@ fn remove(
         // The snapshot that holds the version may be newer than the handle's bucket, so prefer the catalog's copy.
         let latest = (object.objects.catalog).remembered_bucket(&object.bucket.name);
         let bucket = latest.as_deref().unwrap_or(object.bucket);
-        // If only snapshots taken for site replication hold the version, hide it instead of refusing. Otherwise switching sites
+        // If only snapshots from the site's schedule hold the version, hide it instead of refusing. Otherwise switching sites
         // would change what clients may delete.
         let of_site = &bucket.snapshots.notes.of_site;
         let all = bucket.snapshots.generations();

@@ -160,6 +160,7 @@ impl CommitRound<'_, KeyState> {
         check_condition(self.condition, self.seen.state, &self.row.key)?;
         usage += freed_usage(self.bucket.versioning, self.seen.state);
         self.reservation.reserve(usage)?;
+
         let mut head = Box::new(object.head.clone());
         let version = self.new_version();
         head.version = version.id;
@@ -171,6 +172,7 @@ impl CommitRound<'_, KeyState> {
                 .get_or_insert_with(|| object_lock::begin(&default, head.modified_ms));
             set_lock(&mut head.extensions, &locked);
         }
+
         let answer = WriteReceipt::of(&head).encode();
         state.head = Some(head);
         Ok(self.push_version(
@@ -268,6 +270,7 @@ impl CommitRound<'_, KeyState> {
                 ),
             ));
         }
+
         Ok(Change::Write {
             body: unchanged_body(&state),
             state,

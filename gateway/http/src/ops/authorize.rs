@@ -263,6 +263,7 @@ impl RequestContext {
                     && !decide(*permission).is_explicit_denial()
             }
         };
+
         match !access.permissions.is_empty() && access.permissions.iter().all(is_allowed) {
             true => Ok(()),
             false => Err(ErrorCode::AccessDenied.into()),

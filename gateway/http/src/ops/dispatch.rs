@@ -21,6 +21,8 @@ use ringfort_s3::settings::Setting;
 use std::sync::Arc;
 
 /// Calls the handler of a bucket or object operation whose request body, if any, has been read into `document`.
+///
+/// This is one exhaustive `match`, so that a new operation does not compile until it has a handler.
 pub(super) fn dispatch<'a>(
     request: &'a RequestContext,
     bucket: &'a Arc<Bucket>,
@@ -28,10 +30,13 @@ pub(super) fn dispatch<'a>(
 ) -> BoxFuture<'a, Result<Response, OperationError>> {
     let is_forced = request.is_forced_delete();
     match request.routed.operation {
+        // MinIO's forced deletes.
         Operation::DeleteBucket if is_forced => force_delete::bucket(request, bucket).boxed(),
         Operation::DeleteObject if is_forced && request.routed.version.is_none() => {
             force_delete::folder(request, bucket).boxed()
         }
+
+        // Buckets and their settings.
         Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
         Operation::DeleteBucket => delete_bucket::delete_bucket(request, bucket).boxed(),
         Operation::GetBucketLocation => {
@@ -104,6 +109,8 @@ pub(super) fn dispatch<'a>(
         Operation::GetBucketPolicyStatus => {
             ready(Ok(bucket_policy::get_bucket_policy_status(bucket))).boxed()
         }
+
+        // Operations on many objects.
         Operation::ListObjects => list_objects::list_objects(request, bucket).boxed(),
         Operation::ListObjectsV2 => list_objects::list_objects_v2(request, bucket).boxed(),
         Operation::ListObjectVersions => {
@@ -115,6 +122,8 @@ pub(super) fn dispatch<'a>(
         Operation::ListMultipartUploads => {
             list_multipart_uploads::list_multipart_uploads(request, bucket).boxed()
         }
+
+        // Operations on one object.
         Operation::CopyObject => copy_object::copy_object(request, bucket).boxed(),
         Operation::GetObject | Operation::HeadObject => {
             get_object::get_object(request, bucket).boxed()
@@ -143,6 +152,8 @@ pub(super) fn dispatch<'a>(
         Operation::RestoreObject => {
             restore_object::restore_object(request, bucket, document).boxed()
         }
+
+        // Multipart uploads.
         Operation::CreateMultipartUpload => {
             create_multipart_upload::create_multipart_upload(request, bucket).boxed()
         }
@@ -155,6 +166,7 @@ pub(super) fn dispatch<'a>(
         }
         Operation::ListParts => list_parts::list_parts(request, bucket).boxed(),
         Operation::GetPart => get_part::get_part(request, bucket).boxed(),
+
         // These never get here. They need no existing bucket, or they stream their request body or an endless response.
         Operation::ListBuckets
         | Operation::ListenBucketNotification

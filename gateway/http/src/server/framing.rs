@@ -242,6 +242,7 @@ impl FramingValidator {
                 }
             },
         };
+
         self.next = FramingState::ChunkState(next);
         Ok(())
     }

@@ -281,7 +281,7 @@ impl ObjectHandle<'_> {
     /// Applies the bucket's default retention to a lock that has no active retention. The period starts no earlier than now,
     /// because counting from an old version's date would end it early.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        // The leading site of a pair has already applied its own default retention, if it has object lock.
+        // If the bucket's lock settings come from the leading site, that site has already applied the default retention.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
         if let Some(default) = self.bucket.lock.and_then(|it| it.default)
             && !is_applied

@@ -79,6 +79,7 @@ impl Transfer<'_> {
             })
             .try_buffered(PARTS_AT_ONCE)
             .boxed();
+
         let first = written.try_next().await?;
         let first = first.ok_or_else(|| AppendError::mismatch("length"))?;
         let mut body = first.body;

@@ -69,7 +69,7 @@ impl Mutation for PartMutation<'_> {
         match self.part {
             Some(part) => {
                 if state.would_forget_chunks() {
-                    // The part was replaced so often that its register would stop tracking the oldest chunks. Their bytes could
+                    // The part was replaced so often that its register could not list all its old chunks. Their bytes could
                     // not be counted any more, so refuse the write if any byte quota applies.
                     round.reservation.check(UsageDelta::of_bytes(u64::MAX))?;
                 }

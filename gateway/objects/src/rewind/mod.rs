@@ -296,6 +296,7 @@ impl Objects {
         } else {
             return Ok(());
         };
+
         Err(CatalogError::Invalid(why))
     }
 }
