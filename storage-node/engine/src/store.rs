@@ -70,6 +70,22 @@ pub struct SegmentState {
     pub(crate) has_rot: bool,
 }
 
+impl SegmentState {
+    /// Returns the state of an open segment without records.
+    pub(crate) fn empty(file: Arc<SegmentFile>) -> Self {
+        Self {
+            end: file.begin().offset,
+            file,
+            live_bytes: 0,
+            removal_bytes: 0,
+            is_closed: false,
+            is_damaged: false,
+            is_to_be_left: false,
+            has_rot: false,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct State {
     pub(crate) active: Memtable,

@@ -2,13 +2,13 @@
 
 use super::removals::{ContestedKeys, Removals};
 use super::{Recovery, io_failure, lost, missing};
-use crate::anchor::{ANCHOR_NAME, Anchor};
+use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::checkpoint::Checkpointer;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::index::digest::{Digest, Digests};
-use crate::index::facts::{CheckpointFacts, SegmentEntry, Stamp};
+use crate::index::facts::{CheckpointFacts, FactEntry, SegmentEntry, Stamp};
 use crate::index::place::IndexPlace;
 use crate::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
 use crate::index::table::Memtable;
@@ -24,7 +24,7 @@ use crate::sums::Sums;
 use crate::types::{EngineError, EngineOptions, RecoveryReport};
 use crate::write_gate::WriteGate;
 use parking_lot::{Mutex, RwLock};
-use ringfort_ring::id::PartitionId;
+use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -38,177 +38,68 @@ impl Recovery {
         names: &[String],
         rebuild: Option<String>,
     ) -> Result<Result<Self, String>, EngineError> {
-        let anchor = Anchor::open(&**disk)
-            .map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => {
-                    lost("there is no anchor".to_owned(), ANCHOR_NAME.to_owned())
-                }
-                _ => io_failure("read the anchor")(error),
-            })?
-            .ok_or_else(|| {
-                lost(
-                    "both anchor slots are bad".to_owned(),
-                    ANCHOR_NAME.to_owned(),
-                )
-            })?;
-        let ids = (anchor.facts.disk_id, anchor.facts.cluster);
+        let anchor = open_anchor(&**disk)?;
+        let AnchorFacts {
+            disk_id, cluster, ..
+        } = anchor.facts;
         let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
         let mut inventory = Inventory::read(&**disk)?;
+
         let (place, has_index) = IndexPlace::find(disk, options, inventory.as_ref())?;
         remove_if_there(&*place.folder, RENEWED_NAME)
             .map_err(io_failure("remove an unfinished index"))?;
         if rebuild.is_some() && has_index {
             missing::check_inventory(inventory.as_ref(), &numbers)?;
-            place
-                .folder
-                .remove(INDEX_NAME)
-                .and_then(|()| place.folder.sync_directory())
-                .map_err(io_failure("remove the index"))?;
+            remove_index(&*place.folder)?;
         }
-        let mut report = RecoveryReport {
-            is_anchor_slot_bad: anchor.is_slot_bad,
-            index_rebuilt: rebuild.clone(),
-            ..RecoveryReport::default()
-        };
-        let opened = RedbIndex::open(place, options.index_cache_bytes)
-            .and_then(|index| read_index(&index).map(|read| (index, read)));
-        let (index, read) = match opened {
+        let (index, stored) = match open_index(place, options) {
             Ok(opened) => opened,
             Err(IndexError::Doubt(why)) => return Ok(Err(why)),
-            Err(error) => {
-                return Err(EngineError::Io {
-                    what: "open the index".to_owned(),
-                    message: format!("{error:?}"),
-                });
-            }
+            Err(error) => return Err(cannot_open_index(&error)),
         };
-        let first = numbers.first().copied().unwrap_or(0);
+
+        let mut report = RecoveryReport {
+            is_anchor_slot_bad: anchor.is_slot_bad,
+            index_rebuilt: rebuild,
+            ..RecoveryReport::default()
+        };
         let stamp = new_run(options.boot, &anchor, inventory.as_ref());
-        let mut state = State {
-            active: Memtable::default(),
-            frozen: None,
-            facts: Facts::default(),
-            fact_changes: 0,
-            segments: Segments::default(),
-            counts: Default::default(),
-            digests: Digests::default(),
-            sums: Sums::default(),
-            stamp,
-            stored_stamp: stamp,
-            applied: Position {
-                segment: first,
-                offset: HEADER_LEN,
-            },
-            next_sequence: 1,
-            checkpoints: 0,
-        };
+        let mut state = empty_state(stamp, numbers.first().copied().unwrap_or(0));
         let files = FileHandleCache::new(Arc::clone(disk), options.segments_open);
-        let open_segment = |number| {
-            let file = files.file(segment_name(number));
-            SegmentFile::open(file, ids, number).map_err(io_failure("open a segment"))
-        };
-        let mut missing = Vec::new();
-        let mut gone = BTreeSet::new();
-        let is_rebuild = read.is_none();
-        if is_rebuild {
-            missing::check_inventory(inventory.as_ref(), &numbers)?;
-        }
-        if let Some((checkpoint, facts, listed, digests, sums)) = read {
-            if let Some(why) = mismatch(&checkpoint, ids.0, inventory.as_ref()) {
+        let mut segments = SegmentLoader::new(&files, &anchor, &numbers);
+        let is_rebuild = stored.is_none();
+        if let Some(stored) = stored {
+            if let Some(why) = stored.reason_to_distrust(disk_id, inventory.as_ref()) {
                 return Ok(Err(why.to_owned()));
             }
-            if checkpoint.is_rebuilding {
-                return Ok(Err("an earlier rebuild was not finished".to_owned()));
+            segments.load_listed(&stored, &mut state)?;
+            stored.load_into(&mut state);
+        } else {
+            missing::check_inventory(inventory.as_ref(), &numbers)?;
+            if !has_index && report.index_rebuilt.is_none() && !numbers.is_empty() {
+                report.index_rebuilt = Some("there is no index file".to_owned());
             }
-            let counts = checkpoint.counts;
-            if digests.is_empty() && counts.objects + counts.parts + counts.chunks > 0 {
-                return Ok(Err("it has no checksums of its contents".to_owned()));
-            }
-            for (partition, digest) in digests {
-                state.digests.set(partition, digest);
-            }
-            state.applied = checkpoint.position;
-            state.next_sequence = checkpoint.next_sequence;
-            state.counts = checkpoint.counts;
-            state.sums = sums;
-            (state.stored_stamp, state.stamp.number) = (checkpoint.stamp, checkpoint.stamp.number);
-            state.facts = facts.into_iter().collect();
-            for (number, entry) in listed {
-                if !numbers.contains(&number) {
-                    match entry.live_bytes {
-                        // Nothing new is lost: compaction had emptied this segment, or an earlier start has recorded its loss.
-                        0 => drop(gone.insert(number)),
-                        _ => missing.push((number, entry)),
-                    }
-                    continue;
-                }
-                // Only the log above the checkpoint is read and checked for continuity.
-                let is_below = number < checkpoint.position.segment;
-                let file = match is_below {
-                    true => SegmentFile::listed(&files, ids, number, entry.first_sequence),
-                    false => open_segment(number)?,
-                };
-                let segment = SegmentState {
-                    file: Arc::new(file),
-                    end: entry.end,
-                    live_bytes: entry.live_bytes,
-                    removal_bytes: entry.removal_bytes,
-                    is_closed: is_below,
-                    is_damaged: false,
-                    is_to_be_left: false,
-                    has_rot: false,
-                };
-                state.segments.insert(number, segment);
-            }
-        } else if !has_index && rebuild.is_none() && !numbers.is_empty() {
-            report.index_rebuilt = Some("there is no index file".to_owned());
         }
+
         let mut is_inventory_outdated = false;
         if let Some(inventory) = &mut inventory {
-            // Record this run's id before the run changes the log or writes a checkpoint. Otherwise the disk could later trust
-            // the index of one of its clones.
-            (inventory.oldest, inventory.run) = (state.stored_stamp, stamp.run);
-            inventory.is_index_moved = index.place().is_moved;
-            inventory.write(&**disk)?;
+            record_run(&**disk, inventory, &state, &index)?;
             is_inventory_outdated =
                 inventory.segments.is_empty() || !inventory.missing(&numbers).is_empty();
         }
-        for number in numbers {
-            if !state.segments.contains_key(&number) {
-                let segment = SegmentState {
-                    end: HEADER_LEN,
-                    live_bytes: 0,
-                    removal_bytes: 0,
-                    is_closed: number < state.applied.segment,
-                    is_damaged: false,
-                    is_to_be_left: false,
-                    has_rot: false,
-                    file: Arc::new(open_segment(number)?),
-                };
-                state.segments.insert(number, segment);
-            }
-        }
-        // Sequence numbers must never go back, because compaction drops a removal whose number is below the first number of every
-        // other segment. The records with the highest numbers may have been compacted away, so consult the segments' headers too.
-        if let Some(begun) = state
-            .segments
-            .values()
-            .map(|it| it.file.first_sequence)
-            .max()
-        {
-            state.next_sequence = state.next_sequence.max(begun + 1);
-        }
+
+        segments.load_unlisted(&mut state)?;
+        skip_used_sequences(&mut state);
+        let SegmentLoader { missing, gone, .. } = segments;
         report.missing_segments = missing.iter().map(|(number, _)| *number).collect();
-        gone.extend(&report.missing_segments);
-        // Existing segments already count as changed, so the first checkpoint writes the whole list.
-        state.active.segments.extend(&gone);
+
         let from = state.applied;
         let known = anchor.facts.synced.max(from);
         let store = Arc::new(Store {
             disk: Arc::clone(disk),
             files,
-            disk_id: ids.0,
-            cluster: ids.1,
+            disk_id,
+            cluster,
             options: options.clone(),
             index: Arc::new(index),
             watchdog: Arc::clone(watchdog),
@@ -227,19 +118,64 @@ impl Recovery {
             gone,
         });
         Ok(Ok(Self {
+            is_rebuild,
+            missing,
+            is_inventory_outdated,
+            ..Self::new(store, from, report)
+        }))
+    }
+
+    /// Prepares an ordinary replay of the log, starting at `from`.
+    fn new(store: Arc<Store>, from: Position, report: RecoveryReport) -> Self {
+        Self {
             queue: Arc::default(),
             checkpointer: Arc::new(Checkpointer::new(Arc::clone(&store))),
             store,
             from,
-            is_rebuild,
-            missing,
+            is_rebuild: false,
+            missing: Vec::new(),
             removals: Removals::default(),
             contested: ContestedKeys::default(),
             gives_up_all: false,
             has_evidence: false,
-            is_inventory_outdated,
+            is_inventory_outdated: false,
             report,
-        }))
+        }
+    }
+}
+
+/// Reads the anchor. Without it the disk's promises are unknown, so the disk does not open.
+fn open_anchor(disk: &dyn Disk) -> Result<Anchor, EngineError> {
+    let what = match Anchor::open(disk) {
+        Ok(Some(anchor)) => return Ok(anchor),
+        Ok(None) => "both anchor slots are bad",
+        Err(error) if error.kind() == io::ErrorKind::NotFound => "there is no anchor",
+        Err(error) => return Err(io_failure("read the anchor")(error)),
+    };
+    Err(lost(what.to_owned(), ANCHOR_NAME.to_owned()))
+}
+
+fn remove_index(folder: &dyn Disk) -> Result<(), EngineError> {
+    folder
+        .remove(INDEX_NAME)
+        .and_then(|()| folder.sync_directory())
+        .map_err(io_failure("remove the index"))
+}
+
+/// Opens or creates the index file, and reads its last checkpoint if it has one.
+fn open_index(
+    place: IndexPlace,
+    options: &EngineOptions,
+) -> Result<(RedbIndex, Option<StoredState>), IndexError> {
+    let index = RedbIndex::open(place, options.index_cache_bytes)?;
+    let stored = StoredState::read(&index)?;
+    Ok((index, stored))
+}
+
+fn cannot_open_index(error: &IndexError) -> EngineError {
+    EngineError::Io {
+        what: "open the index".to_owned(),
+        message: format!("{error:?}"),
     }
 }
 
@@ -254,25 +190,194 @@ fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> St
     stamp
 }
 
-type ReadIndex = (
-    CheckpointFacts,
-    Vec<(FactKey, crate::index::facts::FactEntry)>,
-    BTreeMap<u64, SegmentEntry>,
-    Vec<(PartitionId, Digest)>,
-    Sums,
-);
+/// Returns the state before the first record of the log has been applied.
+fn empty_state(stamp: Stamp, first_segment: u64) -> State {
+    State {
+        active: Memtable::default(),
+        frozen: None,
+        facts: Facts::default(),
+        fact_changes: 0,
+        segments: Segments::default(),
+        counts: Default::default(),
+        digests: Digests::default(),
+        sums: Sums::default(),
+        stamp,
+        stored_stamp: stamp,
+        applied: Position {
+            segment: first_segment,
+            offset: HEADER_LEN,
+        },
+        next_sequence: 1,
+        checkpoints: 0,
+    }
+}
 
-fn read_index(index: &RedbIndex) -> Result<Option<ReadIndex>, IndexError> {
-    let snapshot = index.snapshot()?;
-    let Some(checkpoint) = snapshot.checkpoint()? else {
-        return Ok(None);
-    };
-    let (sums, are_current) = snapshot.sums()?;
-    Ok(Some((
-        checkpoint,
-        snapshot.facts()?,
-        snapshot.segments()?,
-        snapshot.digests()?,
-        Sums::load(sums, are_current),
-    )))
+/// Writes this run's id to the inventory. That must happen before the run changes the log or writes a checkpoint. Otherwise the
+/// disk could later trust the index of one of its clones.
+fn record_run(
+    disk: &dyn Disk,
+    inventory: &mut Inventory,
+    state: &State,
+    index: &RedbIndex,
+) -> Result<(), EngineError> {
+    inventory.oldest = state.stored_stamp;
+    inventory.run = state.stamp.run;
+    inventory.is_index_moved = index.place().is_moved;
+    inventory.write(disk)
+}
+
+/// Raises the next sequence number above that in every segment's header. The records alone do not show which numbers were used,
+/// because compaction may have deleted the newest ones.
+///
+/// Numbers must never go back: compaction drops a removal whose number is below the first number of every other segment.
+fn skip_used_sequences(state: &mut State) {
+    let first_sequences = state.segments.values().map(|it| it.file.first_sequence);
+    if let Some(begun) = first_sequences.max() {
+        state.next_sequence = state.next_sequence.max(begun + 1);
+    }
+}
+
+/// The parts of the last checkpoint that an open engine keeps in memory.
+struct StoredState {
+    checkpoint: CheckpointFacts,
+    facts: Vec<(FactKey, FactEntry)>,
+    segments: BTreeMap<u64, SegmentEntry>,
+    digests: Vec<(PartitionId, Digest)>,
+    sums: Sums,
+}
+
+impl StoredState {
+    /// Reads the last checkpoint. Returns `None` if the index has none.
+    fn read(index: &RedbIndex) -> Result<Option<Self>, IndexError> {
+        let snapshot = index.snapshot()?;
+        let Some(checkpoint) = snapshot.checkpoint()? else {
+            return Ok(None);
+        };
+        let (sums, are_current) = snapshot.sums()?;
+        Ok(Some(Self {
+            checkpoint,
+            facts: snapshot.facts()?,
+            segments: snapshot.segments()?,
+            digests: snapshot.digests()?,
+            sums: Sums::load(sums, are_current),
+        }))
+    }
+
+    /// Returns why the index must be rebuilt, or `None` if the disk can use it.
+    fn reason_to_distrust(
+        &self,
+        disk_id: DiskId,
+        inventory: Option<&Inventory>,
+    ) -> Option<&'static str> {
+        if let Some(why) = mismatch(&self.checkpoint, disk_id, inventory) {
+            return Some(why);
+        }
+        if self.checkpoint.is_rebuilding {
+            return Some("an earlier rebuild was not finished");
+        }
+        let counts = self.checkpoint.counts;
+        if self.digests.is_empty() && counts.objects + counts.parts + counts.chunks > 0 {
+            return Some("it has no checksums of its contents");
+        }
+        None
+    }
+
+    /// Moves everything but the segments into `state`.
+    fn load_into(self, state: &mut State) {
+        for (partition, digest) in self.digests {
+            state.digests.set(partition, digest);
+        }
+        state.applied = self.checkpoint.position;
+        state.next_sequence = self.checkpoint.next_sequence;
+        state.counts = self.checkpoint.counts;
+        state.sums = self.sums;
+        state.stored_stamp = self.checkpoint.stamp;
+        state.stamp.number = self.checkpoint.stamp.number;
+        state.facts = self.facts.into_iter().collect();
+    }
+}
+
+/// Matches the segment files in the folder with the segments that the index lists.
+struct SegmentLoader<'a> {
+    files: &'a Arc<FileHandleCache>,
+    disk_id: DiskId,
+    cluster: ClusterId,
+    /// The numbers of the segment files that exist.
+    existing: &'a BTreeSet<u64>,
+    /// The listed segments that have no file.
+    gone: BTreeSet<u64>,
+    /// The segments in `gone` that still had live records. Recovery must record their loss.
+    missing: Vec<(u64, SegmentEntry)>,
+}
+
+impl<'a> SegmentLoader<'a> {
+    fn new(files: &'a Arc<FileHandleCache>, anchor: &Anchor, existing: &'a BTreeSet<u64>) -> Self {
+        Self {
+            files,
+            disk_id: anchor.facts.disk_id,
+            cluster: anchor.facts.cluster,
+            existing,
+            gone: BTreeSet::new(),
+            missing: Vec::new(),
+        }
+    }
+
+    /// Adds the segments that the checkpoint lists to `state`, and notes those whose files are gone.
+    fn load_listed(&mut self, stored: &StoredState, state: &mut State) -> Result<(), EngineError> {
+        for (&number, &entry) in &stored.segments {
+            if !self.existing.contains(&number) {
+                self.gone.insert(number);
+                // Without live bytes, nothing new is lost: compaction had emptied the segment, or its loss is already recorded.
+                if entry.live_bytes > 0 {
+                    self.missing.push((number, entry));
+                }
+                continue;
+            }
+
+            // Only the log above the checkpoint is read and checked for continuity, so older files need not be opened.
+            let is_below = number < stored.checkpoint.position.segment;
+            let file = if is_below {
+                SegmentFile::listed(
+                    self.files,
+                    (self.disk_id, self.cluster),
+                    number,
+                    entry.first_sequence,
+                )
+            } else {
+                self.open(number)?
+            };
+            let segment = SegmentState {
+                end: entry.end,
+                live_bytes: entry.live_bytes,
+                removal_bytes: entry.removal_bytes,
+                is_closed: is_below,
+                ..SegmentState::empty(Arc::new(file))
+            };
+            state.segments.insert(number, segment);
+        }
+
+        // Inserting a segment has marked it as changed. Mark the others too, so that the first checkpoint writes the whole list.
+        state.active.segments.extend(&self.gone);
+        Ok(())
+    }
+
+    /// Adds the remaining segment files to `state`. They count as empty until their records are replayed.
+    fn load_unlisted(&self, state: &mut State) -> Result<(), EngineError> {
+        for &number in self.existing {
+            if !state.segments.contains_key(&number) {
+                let segment = SegmentState {
+                    is_closed: number < state.applied.segment,
+                    ..SegmentState::empty(Arc::new(self.open(number)?))
+                };
+                state.segments.insert(number, segment);
+            }
+        }
+        Ok(())
+    }
+
+    fn open(&self, number: u64) -> Result<SegmentFile, EngineError> {
+        let file = self.files.file(segment_name(number));
+        SegmentFile::open(file, (self.disk_id, self.cluster), number)
+            .map_err(io_failure("open a segment"))
+    }
 }

@@ -82,19 +82,8 @@ impl Writer {
 
         let made = Arc::new(made);
         let begin = made.begin();
-        self.store.state.write().segments.insert(
-            number,
-            SegmentState {
-                file: Arc::clone(&made),
-                end: begin.offset,
-                live_bytes: 0,
-                removal_bytes: 0,
-                is_closed: false,
-                is_damaged: false,
-                is_to_be_left: false,
-                has_rot: false,
-            },
-        );
+        let segment = SegmentState::empty(Arc::clone(&made));
+        self.store.state.write().segments.insert(number, segment);
         if self.lowest_recovered.is_none() {
             *self.store.synced.lock() = begin;
             let applying = self.store.apply_gate.lock();
