@@ -178,7 +178,9 @@ impl Checkpointer {
                     let changes = || self.store.state.read().active.len();
                     let before = changes();
                     if self.wake.wait_for(&mut orders, IDLE_AFTER).timed_out() {
-                        orders.is_due |= (FEW_CHANGES..before + FEW_CHANGES).contains(&changes());
+                        let after = changes();
+                        let is_idle = after < before + FEW_CHANGES;
+                        orders.is_due |= is_idle && after >= FEW_CHANGES;
                     }
                 }
                 if orders.is_stopping {

@@ -107,7 +107,8 @@ impl Engine {
         &self,
         wanted: &LeafMasks,
         after: Option<&RowKey>,
-        (examine, limit): (usize, usize),
+        examine: usize,
+        limit: usize,
     ) -> Result<ScanBatch<LeafRow, RowKey>, EngineError> {
         let store = &self.inner.store;
         let after = after.map(index_key);
@@ -115,7 +116,7 @@ impl Engine {
         if wanted.is_empty() {
             return Ok(ScanBatch::nothing());
         }
-        if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
+        if let Some(sought) = self.seek_rows(wanted, after.as_ref(), examine, limit)? {
             return Ok(sought);
         }
 
@@ -162,7 +163,8 @@ impl Engine {
         &self,
         wanted: &LeafMasks,
         after: Option<&(RowTable, Vec<u8>)>,
-        (examine, limit): (usize, usize),
+        examine: usize,
+        limit: usize,
     ) -> Result<Option<ScanBatch<LeafRow, RowKey>>, EngineError> {
         let store = &self.inner.store;
         if !self.are_few(wanted, |digest| &digest.rows) {
@@ -179,8 +181,9 @@ impl Engine {
                 Some((begun, key)) if *begun == table => Bound::Excluded(key.clone()),
                 _ => Bound::Unbounded,
             };
-            let limits = (examine.max(1), limit.max(1));
-            let Some(piece) = store.in_leaves(table.into(), wanted, &from, limits)? else {
+            let piece =
+                store.in_leaves(table.into(), wanted, &from, examine.max(1), limit.max(1))?;
+            let Some(piece) = piece else {
                 return Ok(None);
             };
             for (key, (partition, ballot)) in piece.entries {
@@ -219,7 +222,8 @@ impl Engine {
         &self,
         wanted: &LeafMasks,
         after: Option<ChunkId>,
-        (examine, limit): (usize, usize),
+        examine: usize,
+        limit: usize,
     ) -> Result<ScanBatch<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let examine = examine.max(1);
         let wanted = &self.occupied(wanted, |digest| &digest.chunks);
@@ -230,8 +234,8 @@ impl Engine {
         if self.are_few(wanted, |digest| &digest.chunks) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
-            let limits = (examine, limit.max(1));
-            if let Some(piece) = store.in_leaves(ListKind::Chunk, wanted, &from, limits)? {
+            let piece = store.in_leaves(ListKind::Chunk, wanted, &from, examine, limit.max(1))?;
+            if let Some(piece) = piece {
                 let id = |key: &[u8]| {
                     let id = key.try_into().map(ChunkId);
                     id.map_err(|_| store.doubt(index::doubt("a chunk's key is not valid")))

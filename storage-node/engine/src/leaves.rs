@@ -60,7 +60,8 @@ impl Store {
         kind: ListKind,
         wanted: &LeafMasks,
         from: &Bound<Vec<u8>>,
-        (examine, limit): (usize, usize),
+        examine: usize,
+        limit: usize,
     ) -> Result<Option<LeafBatch>, EngineError> {
         self.reading(|| {
             let (changes, snapshot) = {
@@ -148,7 +149,7 @@ fn row_changes(
     from: &Bound<Vec<u8>>,
     examine: usize,
 ) -> PendingChanges {
-    let changes = changes_in(state, table, (from, &Bound::Unbounded), examine);
+    let changes = changes_in(state, table, from, &Bound::Unbounded, examine);
     let changes = changes.into_iter();
     changes
         .map(|(key, row)| (key, row.map(|row| (row.partition, row.ballot))))
@@ -193,7 +194,7 @@ mod tests {
     fn rows_in(engine: &Engine, wanted: &LeafMasks, limits: (usize, usize)) -> Vec<Row> {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
-            let piece = engine.scan_row_leaves(wanted, after.as_ref(), limits);
+            let piece = engine.scan_row_leaves(wanted, after.as_ref(), limits.0, limits.1);
             let piece = piece.unwrap();
             found.extend(piece.found);
             after = piece.examined;
@@ -210,7 +211,9 @@ mod tests {
     ) -> Vec<(ChunkId, PartitionId)> {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
-            let piece = engine.scan_chunk_leaves(wanted, after, limits).unwrap();
+            let piece = engine
+                .scan_chunk_leaves(wanted, after, limits.0, limits.1)
+                .unwrap();
             found.extend(piece.found);
             after = piece.examined;
             if after.is_none() {

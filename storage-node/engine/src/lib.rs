@@ -98,7 +98,8 @@ struct Inner {
     rows_room: Arc<Semaphore>,
     limits: limits::Limits,
     horizon_found: Timestamp,
-    prefetched_to: Mutex<(u64, u64)>,
+    /// Where the last long prefetch of a chunk ended.
+    prefetched_to: Mutex<segment::location::Position>,
     used_at: Mutex<Instant>,
 }
 
@@ -320,7 +321,7 @@ impl Engine {
     /// # Errors
     /// `WritesClosed`, `Full`.
     pub async fn record_horizon(&self, horizon: Timestamp) -> Result<(), EngineError> {
-        // Skips the queue of reads: writes wait for it.
+        // Do not queue behind reads, because writes are waiting for the new horizon.
         let permit = self.acquire(&self.inner.limits.horizon).await?;
         self.run_with(permit, move |inner| inner.store.write_anchor(horizon))
             .await
@@ -447,7 +448,7 @@ impl Engine {
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
     pub async fn compact_once(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        // Skips the queue of reads: a full disk takes no writes before it has made room.
+        // Do not queue behind reads, because writes to a full disk are waiting for compaction.
         self.on_a_thread(move |inner| {
             inner.reclaimer.free_unlinked();
             let is_pinned = || inner.store.pin.held().is_some();

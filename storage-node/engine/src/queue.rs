@@ -92,14 +92,14 @@ impl QueueState {
     ///
     /// Queued rows wait for the next rows of the last commit's clients. Queued large chunks wait for the rest of their uploads. A
     /// record of any other kind ends the wait.
-    fn patience(&self, stream: Option<(u64, Instant)>, now: Instant) -> Option<Duration> {
+    fn patience(&self, stream: Option<StreamWait>, now: Instant) -> Option<Duration> {
         let has_only = |kind: fn(&QueuedRecord) -> bool| self.submitted.iter().all(kind);
         let lacks_rows = self.submitted.len() < self.rows_expected;
         let (bytes_max, until) = if lacks_rows && has_only(QueuedRecord::is_new_row) {
             (WAITING_ROWS_BYTES_MAX, self.rows_expected_by?)
         } else {
-            let (bytes_max, due) = stream.filter(|_| has_only(QueuedRecord::is_large_chunk))?;
-            (bytes_max, self.next_chunk_by?.min(due))
+            let stream = stream.filter(|_| has_only(QueuedRecord::is_large_chunk))?;
+            (stream.enough_bytes, self.next_chunk_by?.min(stream.due))
         };
         let may_grow = self.copies.is_empty() && self.bytes < bytes_max;
         (may_grow && now < until).then(|| until - now)
@@ -116,6 +116,15 @@ impl QueueState {
         }
         self.submitted.insert(self.submitted.len() - passed, item);
     }
+}
+
+/// Limits how long queued large chunks wait for more chunks to share their commit.
+#[derive(Clone, Copy, Debug)]
+pub struct StreamWait {
+    /// The wait ends when this many bytes are queued.
+    pub enough_bytes: u64,
+    /// The wait ends at this time at the latest.
+    pub due: Instant,
 }
 
 /// What the writer finds when it wakes.
@@ -211,7 +220,7 @@ impl WriteQueue {
 
     /// Blocks until there is work, the queue stops, or `quiet_after` passes without work. If more records are expected, it also
     /// waits briefly for those. Large chunks wait for more only if `stream` is set.
-    pub fn wait(&self, quiet_after: Option<Duration>, stream: Option<(u64, Instant)>) -> Wakeup {
+    pub fn wait(&self, quiet_after: Option<Duration>, stream: Option<StreamWait>) -> Wakeup {
         let mut waiting = self.waiting.lock();
         loop {
             if !waiting.submitted.is_empty() || !waiting.copies.is_empty() {
@@ -387,7 +396,10 @@ mod tests {
             second,
             ..record()
         });
-        let patience = |bytes, due, now| queue.waiting.lock().patience(Some((bytes, due)), now);
+        let patience = |enough_bytes, due, now| {
+            let stream = StreamWait { enough_bytes, due };
+            queue.waiting.lock().patience(Some(stream), now)
+        };
         let now = Instant::now();
         assert_eq!(patience(1 << 20, now + ms(9), now), None);
         queue.expect_chunks();

@@ -6,7 +6,7 @@ use super::index::rows::{
     RowEntry, RowTable, index_key, into_object, object_key, part_key, row_key,
 };
 use super::segment::file::SegmentFile;
-use super::segment::location::{BodyExtent, BodyLocation};
+use super::segment::location::{BodyExtent, BodyLocation, Position};
 use super::segment::reader::{corrupt, read_cached, read_ciphertext, read_meta, read_payload};
 use super::segment::record_format::Entry;
 use super::store::RowFilter;
@@ -96,7 +96,8 @@ impl Engine {
     pub fn list_objects(
         &self,
         bucket: BucketId,
-        (from, to): (Bound<&[u8]>, Option<&[u8]>),
+        from: Bound<&[u8]>,
+        to: Option<&[u8]>,
         limit: usize,
         is_sparse: bool,
     ) -> Result<Vec<ListedRow>, EngineError> {
@@ -319,11 +320,15 @@ impl Inner {
         if self.store.does_seek() {
             let at = &chunk.location;
             let end = at.record_len() - u64::from(at.payload_len.saturating_sub(range.end));
-            let skip = u64::from(range.start) * u64::from(range.start > NEAR_HEAD_BYTES);
+            let skip = if range.start > NEAR_HEAD_BYTES {
+                u64::from(range.start)
+            } else {
+                0
+            };
             let (from, len) = (at.position.offset + skip, end.saturating_sub(skip));
             // Hold the lock during the prefetch, so that the requests of different ranges do not interleave.
             let mut reached = self.prefetched_to.lock();
-            let gap = bridge(&mut reached, (segment.number, from), len);
+            let gap = bridge(&mut reached, segment.number, from, len);
             segment.file.prefetch(from - gap, len + gap);
         }
     }
@@ -350,14 +355,17 @@ impl Inner {
 ///
 /// Requests for neighbouring fragments often arrive out of order, and reading through a fragment costs about as much as seeking
 /// past it.
-fn bridge(reached: &mut (u64, u64), (segment, from): (u64, u64), len: u64) -> u64 {
+fn bridge(reached: &mut Position, segment: u64, from: u64, len: u64) -> u64 {
     const GAP_BYTES_MAX: u64 = 2100 << 10;
     if len < GAP_BYTES_MAX / 4 {
         return 0;
     }
-    let is_near = reached.0 == segment && reached.1.abs_diff(from) <= 2 * GAP_BYTES_MAX;
-    let before = if is_near { reached.1 } else { from };
-    *reached = (segment, before.max(from + len));
+    let is_near = reached.segment == segment && reached.offset.abs_diff(from) <= 2 * GAP_BYTES_MAX;
+    let before = if is_near { reached.offset } else { from };
+    *reached = Position {
+        segment,
+        offset: before.max(from + len),
+    };
     from.checked_sub(before)
         .filter(|gap| *gap <= GAP_BYTES_MAX)
         .unwrap_or(0)
@@ -411,7 +419,7 @@ mod tests {
 
     #[test]
     fn a_download_reads_through_one_skipped_fragment() {
-        let mut reached = (0, 0);
+        let mut reached = Position::default();
         let reads = [
             (1, 2),
             (1, 6),
@@ -422,9 +430,9 @@ mod tests {
             (2, 0),
             (2, 4),
         ];
-        let gaps = reads.map(|(it, mib)| bridge(&mut reached, (it, mib << 20), 2 << 20) >> 20);
+        let gaps = reads.map(|(it, mib)| bridge(&mut reached, it, mib << 20, 2 << 20) >> 20);
         assert_eq!(gaps, [0, 2, 0, 0, 0, 0, 0, 2]);
-        assert_eq!(bridge(&mut reached, (2, 7 << 20), 64 << 10), 0);
+        assert_eq!(bridge(&mut reached, 2, 7 << 20, 64 << 10), 0);
     }
 
     /// If the index points into a segment that is gone, a read must report corruption instead of retrying forever.

@@ -125,7 +125,7 @@ struct Recovery {
     gives_up_all: bool,
     /// Whether recovery has found something corrupt or missing. The consequences are recorded only at the end of recovery, so no
     /// checkpoint may be written before then: the next start would skip the damage without noticing it.
-    has_evidence: bool,
+    has_unrecorded_damage: bool,
     /// Whether the inventory (the disk's list of needed segments) must be rewritten at the end of recovery, because it is empty
     /// or lists missing segments. Missing segments must stay listed until their loss is recorded.
     is_inventory_outdated: bool,
@@ -260,7 +260,8 @@ impl Recovery {
             .iter()
             .map(|record| record.location.position)
             .collect();
-        self.has_evidence = !bad.is_empty() || !self.missing.is_empty() || self.gives_up_all;
+        self.has_unrecorded_damage =
+            !bad.is_empty() || !self.missing.is_empty() || self.gives_up_all;
         self.removals = Removals::of(&survey.bad_payloads);
 
         let mut tail = Vec::new();
@@ -305,7 +306,7 @@ impl Recovery {
             location: record.location,
             state: &record.state,
         })?;
-        if let (true, ApplyOutcome::Against, Entry::Row { key, .. }) =
+        if let (true, ApplyOutcome::Inverted, Entry::Row { key, .. }) =
             (self.is_rebuild, applied, &record.entry)
         {
             self.contested.note(key);
@@ -325,7 +326,7 @@ impl Recovery {
             return self.checkpointer.run_one_with(true);
         }
         // A checkpoint takes much longer than the replay. Postpone it until the engine is open, unless memory runs short.
-        if self.has_evidence || !self.checkpointer.is_overrun() {
+        if self.has_unrecorded_damage || !self.checkpointer.is_overrun() {
             return Ok(());
         }
         match self.checkpointer.run_one() {

@@ -210,8 +210,8 @@ impl Inner {
             let len = max_bytes.min(segment.end.saturating_sub(offset));
             segment.file.file.prefetch(offset, len.max(1));
         }
-        let is_at_end = self.scan(&segment.file, offset, &segment, max_bytes, &mut piece)?;
-        piece.next = match is_at_end {
+        let stopped_at = self.scan(&segment.file, offset, &segment, max_bytes, &mut piece)?;
+        piece.next = match stopped_at {
             Some(offset) => Some(ScrubCursor {
                 segment: number,
                 offset,

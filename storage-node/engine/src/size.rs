@@ -78,7 +78,7 @@ fn sweep(engine: &Engine, differing: &LeafMasks) -> usize {
     }
     let (mut count, mut after) = (0, None);
     while !differing.is_empty() {
-        let piece = engine.scan_row_leaves(differing, after.as_ref(), (4_000, 1_000));
+        let piece = engine.scan_row_leaves(differing, after.as_ref(), 4_000, 1_000);
         let piece = piece.unwrap();
         count += piece.found.len();
         after = piece.examined;

@@ -75,7 +75,8 @@ impl Sums {
     /// reach the key, because it will count the new record then.
     pub(crate) fn replace_record(
         &mut self,
-        (kind, key): (ListKind, &[u8]),
+        kind: ListKind,
+        key: &[u8],
         old: Option<(PartitionId, Location)>,
         new: Option<(PartitionId, Location)>,
     ) {

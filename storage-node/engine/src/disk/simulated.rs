@@ -77,7 +77,11 @@ fn resize(bytes: &mut Vec<u8>, len: usize) {
 impl FileContent {
     /// Returns the space that the file uses. Once its removal is synced, a file uses no space, even while it is open.
     fn used(&self) -> u64 {
-        u64::from(self.names > 0) * self.current.len() as u64
+        if self.names > 0 {
+            self.current.len() as u64
+        } else {
+            0
+        }
     }
 
     fn write(&mut self, offset: usize, bytes: &[u8]) {

@@ -114,7 +114,8 @@ impl AlignedFile {
 
     fn read_with(
         &self,
-        (offset, into): (u64, &mut [u8]),
+        offset: u64,
+        into: &mut [u8],
         read: impl Fn(u64, &mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let first = to_usize(offset / BLOCK_LEN as u64)?;
@@ -148,7 +149,7 @@ impl AlignedFile {
 
 impl DiskFile for AlignedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.read_with((offset, into), |at, data| self.file.read_exact_at(at, data))
+        self.read_with(offset, into, |at, data| self.file.read_exact_at(at, data))
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
@@ -156,7 +157,7 @@ impl DiskFile for AlignedFile {
             true => Ok(()),
             false => Err(io::ErrorKind::WouldBlock.into()),
         };
-        self.read_with((offset, into), read).is_ok()
+        self.read_with(offset, into, read).is_ok()
     }
 
     /// Writes whole blocks. `parts` must alternate between a block's bytes and its trailer.

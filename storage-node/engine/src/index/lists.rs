@@ -276,7 +276,8 @@ impl<'t> ListWriter<'t> {
     /// encoding.
     pub(super) fn set_row(
         &mut self,
-        (table, key): (RowTable, &[u8]),
+        table: RowTable,
+        key: &[u8],
         old: Option<&[u8]>,
         new: Option<(&RowEntry, &[u8])>,
     ) -> Result<(), redb::Error> {

@@ -285,7 +285,7 @@ fn write_changes(
             }
             if let Some(lists) = &mut lists {
                 let new = row.as_ref().zip(value.as_deref());
-                lists.set_row((table, key), old, new)?;
+                lists.set_row(table, key, old, new)?;
             }
         }
     }

@@ -124,7 +124,8 @@ impl RedbIndex {
     fn replace_by(
         &self,
         renewed: DatabaseHandle,
-        locks: (MutexGuard<'_, ()>, MutexGuard<'_, Option<IndexRewrite>>),
+        writing: MutexGuard<'_, ()>,
+        renewal: MutexGuard<'_, Option<IndexRewrite>>,
     ) -> Result<(), IndexError> {
         let (source, target) = (self.place(), self.target.read().clone());
         let put_in_place = || -> io::Result<()> {
@@ -144,7 +145,9 @@ impl RedbIndex {
         }
         let synced = source.folder.sync_directory();
         // Release the locks first. Closing the old file frees its blocks, and checkpoints need not wait for that.
-        drop((locks, before));
+        drop(writing);
+        drop(renewal);
+        drop(before);
         synced.map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
     }
 }
@@ -246,10 +249,14 @@ impl Index for RedbIndex {
             }
             other => return other,
         }
-        let mut locks = (self.writing.lock(), self.renewal.lock());
+
+        let writing = self.writing.lock();
+        let mut slot = self.renewal.lock();
         // Another caller may have finished this copy, and begun the next.
-        match locks.1.take_if(|it| it.is_complete()) {
-            Some(renewal) => self.replace_by(renewal.finish()?, locks).map(|()| false),
+        match slot.take_if(|it| it.is_complete()) {
+            Some(renewal) => self
+                .replace_by(renewal.finish()?, writing, slot)
+                .map(|()| false),
             None => Ok(true),
         }
     }

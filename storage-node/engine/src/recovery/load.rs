@@ -137,7 +137,7 @@ impl Recovery {
             removals: Removals::default(),
             contested: ContestedKeys::default(),
             gives_up_all: false,
-            has_evidence: false,
+            has_unrecorded_damage: false,
             is_inventory_outdated: false,
             report,
         }

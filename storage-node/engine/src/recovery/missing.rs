@@ -103,9 +103,9 @@ pub(crate) fn missing_segments(
     expected.difference(there).copied().collect()
 }
 
-type IndexedRecord = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
+type ListedSegments = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
 
-fn read(place: IndexPlace, options: &EngineOptions) -> Result<IndexedRecord, IndexError> {
+fn read(place: IndexPlace, options: &EngineOptions) -> Result<ListedSegments, IndexError> {
     let index = RedbIndex::open(place, options.index_cache_bytes)?;
     let snapshot = index.snapshot()?;
     Ok((snapshot.segments()?, snapshot.checkpoint()?))

@@ -20,7 +20,7 @@ use super::zeros::Preallocation;
 use crate::checkpoint::Checkpointer;
 use crate::disk::{PAGE_BYTES, is_transient, sync_failed};
 use crate::index::rows::index_key;
-use crate::queue::{QueuedRecord, RecordSource, Wakeup, WriteQueue};
+use crate::queue::{QueuedRecord, RecordSource, StreamWait, Wakeup, WriteQueue};
 use crate::store::{DurableRecord, Store};
 use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
@@ -107,10 +107,13 @@ impl Writer {
     /// The main loop of the writer thread.
     pub fn run(mut self) {
         loop {
-            let quiet_after = (!self.store.anchored()).then_some(self.quiet_after);
+            let quiet_after = (!self.store.is_anchor_current()).then_some(self.quiet_after);
             let queue_bytes = u64::from(self.store.options.queue_bytes);
-            let enough = self.commit_bytes().min(queue_bytes) / 4 * 3;
-            let stream = self.streamed_at.map(|at| (enough, at + STREAM_INTERVAL));
+            let enough_bytes = self.commit_bytes().min(queue_bytes) / 4 * 3;
+            let stream = self.streamed_at.map(|at| StreamWait {
+                enough_bytes,
+                due: at + STREAM_INTERVAL,
+            });
             match self.queue.wait(quiet_after, stream) {
                 Wakeup::Work => {
                     self.step();
@@ -180,8 +183,15 @@ impl Writer {
         true
     }
 
+    /// Returns the size limit of one commit. It doubles while uploads stream to a spinning disk, where each sync costs seeks.
     fn commit_bytes(&self) -> u64 {
-        self.store.options.commit_bytes << u8::from(self.streamed_at.is_some())
+        let usual = self.store.options.commit_bytes;
+        let is_streaming = self.streamed_at.is_some();
+        if is_streaming {
+            usual.saturating_mul(2)
+        } else {
+            usual
+        }
     }
 
     /// Adjusts timers and caching if the commit writes large chunks to a spinning disk, to avoid seeks between them.
@@ -432,7 +442,7 @@ impl Writer {
             last.location.position.offset + last.location.record_len()
         });
         let seeks = self.store.does_seek();
-        let zeros = self.zeros.behind(start, end, self.room_end, seeks);
+        let zeros = self.zeros.zeros_after(start, end, self.room_end, seeks);
 
         // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
         let began = Instant::now();

@@ -23,7 +23,13 @@ pub(super) struct Preallocation {
 
 impl Preallocation {
     /// Returns how many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
-    pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64, seeks: bool) -> usize {
+    pub(super) fn zeros_after(
+        &mut self,
+        start: u64,
+        end: u64,
+        room_end: u64,
+        seeks: bool,
+    ) -> usize {
         let is_small = end - start <= SMALL_BYTES || (seeks && end - start <= SMALL_SEEKING_BYTES);
         self.small_commits = match is_small {
             true => self.small_commits.saturating_add(1),
@@ -47,7 +53,7 @@ mod tests {
         let (mut zeros, mut end) = (Preallocation::default(), 0);
         let commits = sizes.into_iter().enumerate().filter_map(|(number, size)| {
             end += size;
-            (zeros.behind(end - size, end, room_end, seeks) > 0).then_some(number)
+            (zeros.zeros_after(end - size, end, room_end, seeks) > 0).then_some(number)
         });
         commits.collect()
     }

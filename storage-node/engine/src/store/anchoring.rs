@@ -49,7 +49,7 @@ impl Store {
 
     /// Whether the anchor already holds the last synced position. Returns `false` if another thread is using the anchor: the
     /// writer calls this before each commit, and must not wait for that thread's syncs.
-    pub(crate) fn anchored(&self) -> bool {
+    pub(crate) fn is_anchor_current(&self) -> bool {
         let anchor = self.anchor.try_lock();
         anchor.is_some_and(|anchor| anchor.facts.synced >= *self.synced.lock())
     }
@@ -66,9 +66,9 @@ mod tests {
         let engine = create(&SimulatedDisk::new(1));
         let store = &engine.inner.store;
         assert_eq!(store.write_anchor(Timestamp(1)), Ok(()));
-        assert!(store.anchored());
+        assert!(store.is_anchor_current());
         let _busy = store.anchor.lock();
         engine.quiet();
-        assert!(!store.anchored());
+        assert!(!store.is_anchor_current());
     }
 }

@@ -28,7 +28,13 @@ pub enum ApplyOutcome {
     /// Ballot order and sequence order agree.
     InOrder,
     /// Of two rows for one key, the one written earlier has the higher ballot. That row wins unless it has been removed.
-    Against,
+    Inverted,
+}
+
+/// Whether the row that was written earlier has the higher ballot.
+fn is_inverted(one: &RowEntry, other: &RowEntry) -> bool {
+    (one.sequence < other.sequence && one.ballot > other.ballot)
+        || (other.sequence < one.sequence && other.ballot > one.ballot)
 }
 
 impl State {
@@ -57,18 +63,18 @@ impl State {
 
     fn set_row(
         &mut self,
-        at: (RowTable, Vec<u8>),
+        table: RowTable,
+        key: Vec<u8>,
         new: Option<RowEntry>,
         old: Option<&RowEntry>,
         sum: UsageDelta,
     ) {
         if let Some(row) = new.as_ref().or(old) {
-            self.sums.add_usage(&at.1, row.partition, sum);
+            self.sums.add_usage(&key, row.partition, sum);
         }
         let record = |row: &RowEntry| (row.partition, row.location);
         let (before, after) = (old.map(record), new.as_ref().map(record));
-        self.sums
-            .replace_record((at.0.into(), &at.1), before, after);
+        self.sums.replace_record(table.into(), &key, before, after);
 
         if let Some(old) = old {
             self.take_live(&old.location);
@@ -77,7 +83,7 @@ impl State {
             self.add_live(&new.location);
         }
 
-        let count = match at.0 {
+        let count = match table {
             RowTable::Objects => &mut self.counts.objects,
             RowTable::Parts => &mut self.counts.parts,
         };
@@ -85,15 +91,15 @@ impl State {
         *count = count.saturating_sub(u64::from(old.is_some()));
 
         if let Some(old) = old {
-            self.digests.remove_row(at.0, &at.1, old);
+            self.digests.remove_row(table, &key, old);
             self.active.digests.insert(old.partition);
         }
         if let Some(new) = &new {
-            self.digests.add_row(at.0, &at.1, new);
+            self.digests.add_row(table, &key, new);
             self.active.digests.insert(new.partition);
         }
 
-        self.active.set_row(at.0, at.1, new);
+        self.active.set_row(table, key, new);
     }
 
     pub(crate) fn set_chunk(
@@ -105,7 +111,7 @@ impl State {
         let record = |chunk: &ChunkEntry| (chunk.partition, chunk.location);
         let (before, after) = (old.map(record), new.as_ref().map(record));
         self.sums
-            .replace_record((ListKind::Chunk, &id.0), before, after);
+            .replace_record(ListKind::Chunk, &id.0, before, after);
 
         for record in old.into_iter().flat_map(ChunkEntry::records) {
             self.take_live(&record);
@@ -154,11 +160,8 @@ impl Store {
                     location,
                     state: record.state.clone(),
                 };
-                if let Some(old) = &old
-                    && old.ballot.cmp(&new.ballot) == new.sequence.cmp(&old.sequence)
-                    && old.ballot != new.ballot
-                {
-                    applied = ApplyOutcome::Against;
+                if old.as_ref().is_some_and(|old| is_inverted(old, &new)) {
+                    applied = ApplyOutcome::Inverted;
                 }
                 let is_news = old.as_ref().is_none_or(|old| {
                     new.rank() > old.rank()
@@ -167,7 +170,7 @@ impl Store {
                 if is_news {
                     let sum = self.sum_of_change(&at, old.as_ref(), Some(&new))?;
                     let mut state = self.state.write();
-                    state.set_row(at, Some(new), old.as_ref(), sum);
+                    state.set_row(at.0, at.1, Some(new), old.as_ref(), sum);
                 }
             }
             Entry::DropRow { key, .. } => {
@@ -179,7 +182,7 @@ impl Store {
                 let mut state = self.state.write();
                 state.add_removal(&location);
                 if let Some(old) = old {
-                    state.set_row(at, None, Some(&old), sum);
+                    state.set_row(at.0, at.1, None, Some(&old), sum);
                 }
             }
             Entry::Chunk {
@@ -234,7 +237,7 @@ impl Store {
         if let Some(old) = self.row(&index_key)?.filter(|row| row.location == *at) {
             let sum = self.sum_of_change(&index_key, Some(&old), None)?;
             let mut state = self.state.write();
-            state.set_row(index_key, None, Some(&old), sum);
+            state.set_row(index_key.0, index_key.1, None, Some(&old), sum);
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ impl Store {
             let (changes, below, asked) = self.reading(|| {
                 let (changes, snapshot) = {
                     let state = self.state.read();
-                    let changes = changes_in(&state, which.table(), (&from, &to), want);
+                    let changes = changes_in(&state, which.table(), &from, &to, want);
                     (changes, self.index.snapshot())
                 };
                 let until = match changes.last() {
@@ -223,7 +223,8 @@ fn overlay<K: Ord, V>(
 pub(crate) fn changes_in(
     state: &State,
     table: RowTable,
-    (from, to): (&Bound<Vec<u8>>, &Bound<Vec<u8>>),
+    from: &Bound<Vec<u8>>,
+    to: &Bound<Vec<u8>>,
     limit: usize,
 ) -> Vec<(Vec<u8>, Option<RowEntry>)> {
     let range = (as_slice(from), as_slice(to));

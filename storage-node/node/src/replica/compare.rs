@@ -101,7 +101,7 @@ impl DiskReplica {
         let after = request.after;
         let scanned = self
             .engine()
-            .scanning(move || engine.scan_row_leaves(&masks, after.as_ref(), (EXAMINE, limit)))
+            .scanning(move || engine.scan_row_leaves(&masks, after.as_ref(), EXAMINE, limit))
             .await
             .map_err(node_error)?;
         let is_cut = scanned.found.len() > limit;
@@ -129,7 +129,7 @@ impl DiskReplica {
         let after = request.after;
         let scanned = self
             .engine()
-            .scanning(move || engine.scan_chunk_leaves(&masks, after, (EXAMINE, limit)))
+            .scanning(move || engine.scan_chunk_leaves(&masks, after, EXAMINE, limit))
             .await
             .map_err(node_error)?;
 

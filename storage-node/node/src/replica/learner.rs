@@ -218,9 +218,7 @@ impl DiskReplica {
             let from = after;
             let scanned = self
                 .engine()
-                .scanning(move || {
-                    engine.scan_row_leaves(&wanted, from.as_ref(), (EXAMINE, EXAMINE))
-                })
+                .scanning(move || engine.scan_row_leaves(&wanted, from.as_ref(), EXAMINE, EXAMINE))
                 .await?;
 
             let mut commits = Vec::with_capacity(scanned.found.len());
@@ -248,7 +246,7 @@ impl DiskReplica {
         let engine = self.inner.engine.clone();
         let wanted = leaves.clone();
         self.engine()
-            .scanning(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE)))
+            .scanning(move || engine.scan_chunk_leaves(&wanted, after, EXAMINE, EXAMINE))
             .await
     }
 

@@ -196,10 +196,10 @@ impl Cursor {
                 return Ok(());
             };
             self.batch_len = self.batch_len.min(self.slice.next_batch());
-            let range = (from.as_ref().map(Vec::as_slice), up_to);
             let rows = self.engine.list_objects(
                 request.bucket,
-                range,
+                from.as_ref().map(Vec::as_slice),
+                up_to,
                 self.batch_len,
                 is_sparse(request),
             )?;

@@ -363,7 +363,7 @@ fn rows(cluster: &Collected) -> Vec<RowKey> {
     let disk = &cluster.disks()[0];
     let rows = disk
         .engine()
-        .scan_row_leaves(&all.collect(), None, (1_000, 1_000));
+        .scan_row_leaves(&all.collect(), None, 1_000, 1_000);
     let rows = rows.unwrap().found.into_iter();
     rows.map(|(key, ..)| key).collect()
 }
