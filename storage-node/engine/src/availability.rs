@@ -65,7 +65,8 @@ impl Engine {
 
     /// Advances the disk's watchdog by one tick.
     pub fn tick(&self) {
-        let (store, disk) = (&self.inner.store, self.disk_id());
+        let store = &self.inner.store;
+        let disk = self.disk_id();
         store.watchdog.budget.lift(!store.does_seek());
         let changed = store.watchdog.tick(self.inner.queue.is_stalled());
         match changed.map(|_| self.unavailable()) {
@@ -88,7 +89,8 @@ impl Engine {
 
             let is_of_process =
                 |error: &io::Error| is_transient(error) && error.raw_os_error().is_some();
-            let (mut error, index) = (store.disk.open(ANCHOR_NAME).err(), store.index.place());
+            let mut error = store.disk.open(ANCHOR_NAME).err();
+            let index = store.index.place();
             let probes_index = index.is_moved && error.is_none();
             if probes_index {
                 error = index.folder.open(INDEX_NAME).err();

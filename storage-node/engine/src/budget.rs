@@ -106,7 +106,8 @@ impl Budget {
         let mut queued = account.queued.lock();
         let cost = took.min(cost_of(bytes).max(*queued));
         *queued = queued.saturating_sub(cost);
-        let (now, mut shares) = (Instant::now(), self.spent.lock());
+        let now = Instant::now();
+        let mut shares = self.spent.lock();
         let spent = &mut shares[account.share as usize];
         // Measure from the start of the call, so that its own duration counts towards the job's pause.
         let began = now.checked_sub(took).unwrap_or(now);
@@ -121,7 +122,8 @@ impl Budget {
 pub async fn next_turn() {
     while let Some((account, _)) = Account::current() {
         *account.queued.lock() = Duration::ZERO;
-        let (turn, now) = (*account.next_turn.lock(), Instant::now());
+        let turn = *account.next_turn.lock();
+        let now = Instant::now();
         match turn.filter(|it| *it > now) {
             Some(turn) => sleep_until(turn.min(now + RECHECK_EVERY)).await,
             None => return,

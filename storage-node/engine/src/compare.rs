@@ -121,7 +121,8 @@ impl Engine {
         }
 
         let mut found = Vec::new();
-        let (mut left, mut slice) = (examine.max(1), self.time_slice());
+        let mut left = examine.max(1);
+        let mut slice = self.time_slice();
         let named = |table, key: &[u8]| {
             row_key(table, key).ok_or_else(|| store.doubt(index::doubt("a row's key is not valid")))
         };
@@ -249,8 +250,10 @@ impl Engine {
             }
         }
 
-        let (mut found, mut examined) = (Vec::new(), after);
-        let (mut left, mut slice) = (examine, self.time_slice());
+        let mut found = Vec::new();
+        let mut examined = after;
+        let mut left = examine;
+        let mut slice = self.time_slice();
         loop {
             let batch = slice.next_batch().min(left);
             let chunks = self.scan_chunks(examined, batch)?;

@@ -43,7 +43,8 @@ pub(crate) fn mismatch(
     if checkpoint.disk_id != disk {
         return Some("the index belongs to another disk");
     }
-    let (stamp, inventory) = (checkpoint.stamp, inventory?);
+    let stamp = checkpoint.stamp;
+    let inventory = inventory?;
     let is_later = stamp.run == inventory.run && stamp.number > inventory.oldest.number;
     (stamp != inventory.oldest && !is_later)
         .then_some("the index is outdated, or belongs to a copy of this disk")
@@ -69,7 +70,8 @@ impl Inventory {
     }
 
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), EngineError> {
-        let (mut names, mut bytes) = (INVENTORY_NAMES, self.encode());
+        let mut names = INVENTORY_NAMES;
+        let mut bytes = self.encode();
         bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
         // If only one copy is intact, overwrite it last, so that a crash cannot destroy both.
         names.sort_by_key(|name| matches!(Self::read_copy(disk, name), Ok(Some(_))));
@@ -129,8 +131,10 @@ impl Store {
             return Ok(());
         };
         let state = self.state.read();
-        (inventory.oldest, inventory.run) = (state.stored_stamp, state.stamp.run);
-        let (all, newest) = (state.segments.iter(), state.segments.keys().next_back());
+        inventory.oldest = state.stored_stamp;
+        inventory.run = state.stamp.run;
+        let all = state.segments.iter();
+        let newest = state.segments.keys().next_back();
         let needed = all.filter(|(number, it)| it.live_bytes > 0 || Some(*number) == newest);
         inventory.segments = needed.map(|(number, _)| *number).collect();
         drop(state);

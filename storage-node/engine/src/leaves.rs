@@ -48,7 +48,8 @@ impl LeafBatch {
 /// seek per leaf for every thousand entries returned, and that a seek costs as much as reading eight entries.
 pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
     let wanted = wanted.values().map(|mask| u64::from(mask.count_ones()));
-    let (wanted, all) = (wanted.sum::<u64>(), (partitions * LEAVES) as u64);
+    let wanted = wanted.sum::<u64>();
+    let all = (partitions * LEAVES) as u64;
     wanted * (wanted + 128) <= 64 * all
 }
 

@@ -36,7 +36,8 @@ impl Engine {
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
-        let (store, at) = (&self.inner.store, index_key(key));
+        let store = &self.inner.store;
+        let at = index_key(key);
         // Read the number of checkpoints before the file. A concurrent checkpoint can then cause a needless second lookup, but
         // cannot make a stale row look current.
         let (seen, checkpoints) = store.row_in_memory(&at);

@@ -34,7 +34,8 @@ impl Engine {
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn row(&self, key: &RowKey) -> Result<Option<StoredRow>, EngineError> {
-        let (store, at) = (&self.inner.store, index_key(key));
+        let store = &self.inner.store;
+        let at = index_key(key);
         let found =
             self.in_place(|| store.with_segment(|| store.row(&at), |row| row.location.position))?;
         Ok(found.map(|(row, segment)| stored(row, segment)))
@@ -216,7 +217,8 @@ impl Engine {
         let last = ChunkId(id.chunk().to_bytes());
         let mut ids = Vec::new();
         loop {
-            let (known, after) = (ids.len(), *ids.last().unwrap_or(&before));
+            let known = ids.len();
+            let after = *ids.last().unwrap_or(&before);
             let page = self.in_place(|| self.scan_chunks(Some(after), PAGE))?;
             ids.extend(page.into_iter().map(|(id, _)| id).filter(|id| *id <= last));
             if ids.len() - known < PAGE {
@@ -325,7 +327,8 @@ impl Inner {
             } else {
                 0
             };
-            let (from, len) = (at.position.offset + skip, end.saturating_sub(skip));
+            let from = at.position.offset + skip;
+            let len = end.saturating_sub(skip);
             // Hold the lock during the prefetch, so that the requests of different ranges do not interleave.
             let mut reached = self.prefetched_to.lock();
             let gap = bridge(&mut reached, segment.number, from, len);

@@ -247,7 +247,8 @@ impl Compactor {
                 } else {
                     let mut state = self.store.state.write();
                     state.segments.change(at.segment, |it| {
-                        (it.is_damaged, it.has_rot) = (true, true);
+                        it.is_damaged = true;
+                        it.has_rot = true;
                     });
                 }
                 *cursor = None;
@@ -274,7 +275,8 @@ impl Compactor {
     /// Chooses another segment to compact before the emptied ones are deleted, so that one checkpoint serves them all. Returns
     /// `None` if too many are waiting already, or their space is needed now.
     fn choose_before_checkpoint(&self) -> Option<Cursor> {
-        let (options, free) = (&self.store.options, self.store.unclaimed_bytes());
+        let options = &self.store.options;
+        let free = self.store.unclaimed_bytes();
         let room = free.saturating_sub(options.reserve_bytes.saturating_mul(2));
         let count = self.emptied.lock().len() as u64;
         let can_wait = count < EMPTIED_MAX && room / EMPTIED_MAX > options.segment_bytes;
@@ -305,7 +307,8 @@ impl Compactor {
         let new_bytes = options.segment_bytes_max(free).min(free / 8);
 
         let totals = state.segments.totals();
-        let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
+        let claimed = totals.claimed_bytes();
+        let unclaimed = totals.unclaimed(free);
         let mut level = self.level.lock();
         let is_steady = level.is_near(totals.live_bytes);
         let threshold = GarbageThreshold::new(claimed, unclaimed, options.reserve_bytes, is_steady);
@@ -375,7 +378,8 @@ impl Compactor {
 
             match read_whole(segment, &record.location) {
                 Ok(payload) => {
-                    let (entry, sequence) = (record.entry.clone(), record.head.sequence);
+                    let entry = record.entry.clone();
+                    let sequence = record.head.sequence;
                     in_flight.add(entry, payload, sequence, record.location);
                     in_flight.bytes += record.location.record_len();
                     report.bytes_copied += record.location.record_len();

@@ -212,7 +212,8 @@ impl Recovery {
             if is_closed && segment.number >= survey.known.segment {
                 // Nothing proves that this end marker was synced: a killed process may have left it only in the page cache. Later
                 // appends rely on it, so rewrite it.
-                (end, is_closed) = (end - record_len(0, 0), false);
+                end -= record_len(0, 0);
+                is_closed = false;
             }
             if let Some(cut) = cut.filter(|cut| cut.segment <= segment.number) {
                 let kept = if cut.segment == segment.number {
@@ -221,7 +222,8 @@ impl Recovery {
                     HEADER_LEN
                 };
                 if kept < end || !is_closed {
-                    (end, is_closed) = (kept.min(end), false);
+                    end = kept.min(end);
+                    is_closed = false;
                 }
             }
 

@@ -231,7 +231,8 @@ impl LogReader {
                     state_len: u32::try_from(row.state.len()).unwrap_or(u32::MAX),
                     key: row_key(RowTable::Objects, &key).ok_or("a key is not valid")?,
                 });
-                let (sequence, location) = (row.sequence, row.location);
+                let sequence = row.sequence;
+                let location = row.location;
                 if !visit(LogItem::Record(LogRecord {
                     entry,
                     sequence,

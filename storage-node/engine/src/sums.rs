@@ -36,7 +36,8 @@ impl Sums {
     pub(crate) fn load(stored: StoredSums, are_current: bool) -> Self {
         let mut sums = Self::default();
         if are_current {
-            (sums.totals, sums.reached) = (stored.totals.into_iter().collect(), stored.reached);
+            sums.totals = stored.totals.into_iter().collect();
+            sums.reached = stored.reached;
         } else {
             sums.changed = stored.totals.into_iter().map(|(key, _)| key).collect();
             sums.reached = Some((ListKind::Object, Vec::new()));
@@ -129,7 +130,8 @@ impl Store {
     }
 
     fn next_piece(&self, limit: usize) -> Result<Sums, EngineError> {
-        let (mut piece, reached) = (Sums::default(), self.state.read().sums.reached.clone());
+        let mut piece = Sums::default();
+        let reached = self.state.read().sums.reached.clone();
         let (table, after, next) = match reached {
             None => return Ok(piece),
             Some((ListKind::Object, after)) => (RowTable::Objects, after, ListKind::Part),

@@ -144,7 +144,8 @@ pub fn checkpoint_without_sums(engine: &Engine) {
 /// Computes the expected result of [`Engine::partition_sizes`] by scanning the index.
 pub fn indexed_sizes(engine: &Engine) -> Vec<(PartitionId, u64)> {
     const ALL: usize = 1 << 20;
-    let (store, mut sizes) = (&engine.inner.store, BTreeMap::new());
+    let store = &engine.inner.store;
+    let mut sizes = BTreeMap::new();
     for table in [RowTable::Objects, RowTable::Parts] {
         for (_, row) in store.rows(table, Unbounded, Unbounded, ALL).unwrap() {
             *sizes.entry(row.partition).or_default() += row.location.record_len();

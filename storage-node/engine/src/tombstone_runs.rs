@@ -32,7 +32,8 @@ impl TombstoneRuns {
         mut read: impl FnMut(Bound<Vec<u8>>, usize) -> Result<Vec<(Vec<u8>, R)>, E>,
         has_object: impl Fn(&R) -> bool,
     ) -> Result<Vec<(Vec<u8>, R)>, E> {
-        let (mut found, mut run) = (Vec::new(), None::<TombstoneRun>);
+        let mut found = Vec::new();
+        let mut run = None::<TombstoneRun>;
         let mut next = Some(Bound::Included(first));
         while let Some(from) = next {
             let rows = read(from, BATCH)?;
@@ -54,10 +55,12 @@ impl TombstoneRuns {
                 if let Some((first, last)) = self.take_overlapping(&key, &key) {
                     next = Some(Bound::Excluded(last.clone()));
                     run.first = first.min(std::mem::take(&mut run.first));
-                    (run.last, run.rows) = (last, BATCH);
+                    run.last = last;
+                    run.rows = BATCH;
                     break;
                 }
-                (run.last, run.rows) = (key, run.rows + 1);
+                run.last = key;
+                run.rows += 1;
             }
         }
 

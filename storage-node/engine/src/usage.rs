@@ -146,7 +146,8 @@ impl Store {
         }
 
         // A key's main row has its own object, and also decides which versions and parts count.
-        let (old, new) = (KeyUsage::read(old), KeyUsage::read(new));
+        let old = KeyUsage::read(old);
+        let new = KeyUsage::read(new);
         if is_in(at.0, &at.1) {
             sum += UsageDelta::object(new.size);
             sum += -UsageDelta::object(old.size);
@@ -205,10 +206,8 @@ impl Store {
             return Ok(Vec::new());
         }
 
-        let (first, last) = (
-            old.newest().min(new.newest()),
-            old.newest().max(new.newest()),
-        );
+        let first = old.newest().min(new.newest());
+        let last = old.newest().max(new.newest());
         let row = |id| object_key(key.bucket, key.key.row_of(id).as_bytes());
         let mut rows = match first == last {
             true => Vec::new(),

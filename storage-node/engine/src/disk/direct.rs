@@ -55,7 +55,9 @@ impl DirectFile {
         let mut in_place = huge_pages(offset, parts).into_iter().peekable();
         let mut next = pages.start;
         while next < pages.end {
-            let (at, mut room, mut pieces) = (offset + next as u64, &mut buffer[..], Vec::new());
+            let at = offset + next as u64;
+            let mut room = &mut buffer[..];
+            let mut pieces = Vec::new();
             while next < pages.end && !room.is_empty() {
                 let piece = if let Some((_, bytes)) = in_place.next_if(|it| it.0 == next) {
                     bytes

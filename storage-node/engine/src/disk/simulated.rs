@@ -313,7 +313,8 @@ impl SimulatedDisk {
             .collect();
         let mut names = BTreeMap::new();
         for name in all {
-            let (now, synced) = (world.names.get(&name), world.synced_names.get(&name));
+            let now = world.names.get(&name);
+            let synced = world.synced_names.get(&name);
             let kept = if now == synced || random.chance(1, 2) {
                 now
             } else {

@@ -185,7 +185,8 @@ impl Watchdog {
             return Err(abandoned());
         }
 
-        let (watchdog, (sender, result)) = (Arc::clone(self), mpsc::sync_channel(1));
+        let watchdog = Arc::clone(self);
+        let (sender, result) = mpsc::sync_channel(1);
         self.offloaded.fetch_add(1, Ordering::Relaxed);
         spawn_blocking(move || {
             let _finished = OnDrop(|| {

@@ -91,7 +91,8 @@ impl WatchedFile {
         let Some(disk) = disk.filter(|it| it.is_rotational()) else {
             return call();
         };
-        let (began, done) = (now(&*disk), call());
+        let began = now(&*disk);
+        let done = call();
         let took = now(&*disk) - began;
         self.watchdog.budget.charge(bytes as u64, took);
         done
@@ -109,7 +110,8 @@ impl DiskFile for WatchedFile {
             let read = || self.charged(len, || self.file.read_exact_at(offset, into));
             return self.watchdog.watch(IoKind::Read, read);
         }
-        let (file, mut bytes) = (Arc::clone(&self.file), vec![0; len]);
+        let file = Arc::clone(&self.file);
+        let mut bytes = vec![0; len];
         let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
         into.copy_from_slice(&self.charged(len, || self.watchdog.offload(read))??);
         Ok(())

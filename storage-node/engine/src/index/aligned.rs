@@ -65,7 +65,9 @@ impl AlignedFile {
     /// Reads one piece of the file (the blocks that one page of checksums covers), and returns whether all its blocks are intact.
     /// Returns `None` if the piece lies past the end of the file.
     pub(super) fn is_piece_whole(&self, piece: usize) -> io::Result<Option<bool>> {
-        let (first, mut magic, mut sums) = (piece * SUMS_PER_PAGE, MAGIC, [0; DATA_LEN]);
+        let first = piece * SUMS_PER_PAGE;
+        let mut magic = MAGIC;
+        let mut sums = [0; DATA_LEN];
         let count = blocks_in(&*self.file)?.saturating_sub(first);
         if count == 0 {
             return Ok(None);

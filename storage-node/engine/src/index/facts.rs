@@ -70,7 +70,8 @@ impl Stamp {
     }
 
     pub(crate) fn decode(from: &mut FieldReader<'_>) -> Option<Self> {
-        let (run, number) = (from.array()?, from.u64()?);
+        let run = from.array()?;
+        let number = from.u64()?;
         Some(Self { run, number })
     }
 }

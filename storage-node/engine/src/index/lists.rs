@@ -427,10 +427,12 @@ impl<'t> ListWriter<'t> {
         entries: usize,
     ) -> Result<Option<Vec<u8>>, redb::Error> {
         let rows = transaction.open_table(of_rows(table))?;
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         for item in rows.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
             let (key, value) = item?;
-            let (key, value) = (key.value(), value.value());
+            let key = key.value();
+            let value = value.value();
             // Corrupt rows are left to the scrub.
             if let Ok(row) = RowEntry::decode(key, value) {
                 self.add_to_leaf(table, key, &row);
@@ -452,7 +454,8 @@ impl<'t> ListWriter<'t> {
         entries: usize,
     ) -> Result<Option<Vec<u8>>, redb::Error> {
         let chunks = transaction.open_table(CHUNKS)?;
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         for item in chunks.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
             let (key, value) = item?;
             let key = key.value();

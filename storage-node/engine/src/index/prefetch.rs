@@ -38,7 +38,8 @@ impl DatabaseHandle {
             return Ok(());
         }
 
-        let (snapshot, share) = (&self.begin_read()?, entries.len().div_ceil(AT_ONCE));
+        let snapshot = &self.begin_read()?;
+        let share = entries.len().div_ceil(AT_ONCE);
         let is_cold = |skipped| {
             let before = self.slow_reads();
             for entry in entries.iter().skip(skipped).step_by(share) {

@@ -127,7 +127,8 @@ impl RedbIndex {
         writing: MutexGuard<'_, ()>,
         renewal: MutexGuard<'_, Option<IndexRewrite>>,
     ) -> Result<(), IndexError> {
-        let (source, target) = (self.place(), self.target.read().clone());
+        let source = self.place();
+        let target = self.target.read().clone();
         let put_in_place = || -> io::Result<()> {
             target.folder.rename(RENEWED_NAME, INDEX_NAME)?;
             if target.is_moved != source.is_moved {

@@ -129,7 +129,8 @@ impl RedbSnapshot {
             let range = table.range::<&[u8]>((from, Bound::Unbounded));
             for item in range.map_err(failed("read a range"))? {
                 let (key, value) = item.map_err(failed("read a range"))?;
-                let (key, value) = (key.value(), value.value());
+                let key = key.value();
+                let value = value.value();
                 strip_checksum(key, value)?;
                 bytes += key.len() + value.len();
                 entries.push((key.to_vec(), value.to_vec()));

@@ -55,7 +55,8 @@ impl IndexRewrite {
         }
         self.check()?;
         if page.is_last {
-            (self.tables, self.after) = (rest, None);
+            self.tables = rest;
+            self.after = None;
         } else {
             self.after = page.entries.into_iter().next_back().map(|(key, _)| key);
         }

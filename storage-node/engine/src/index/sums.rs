@@ -57,7 +57,8 @@ pub(super) fn encode((bucket, partition): SumKey, sum: UsageDelta) -> (Vec<u8>, 
 }
 
 pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(SumKey, UsageDelta), IndexError> {
-    let (mut value, mut key) = (FieldReader(strip_checksum(key, stored)?), FieldReader(key));
+    let mut value = FieldReader(strip_checksum(key, stored)?);
+    let mut key = FieldReader(key);
     let mut read = || {
         let partition = PartitionId(key.u32()?);
         let [objects, bytes] = [value.array()?, value.array()?].map(i64::from_le_bytes);

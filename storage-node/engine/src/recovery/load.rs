@@ -181,7 +181,8 @@ fn cannot_open_index(error: &IndexError) -> EngineError {
 
 /// Returns a stamp with a fresh id for this run of the disk. The id differs from the last run's even if `boot` is the same.
 fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> Stamp {
-    let (mut hasher, mut stamp) = (blake3::Hasher::new(), Stamp::default());
+    let mut hasher = blake3::Hasher::new();
+    let mut stamp = Stamp::default();
     hasher
         .update(&boot)
         .update(&anchor.facts.counter.to_le_bytes());

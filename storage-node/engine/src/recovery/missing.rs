@@ -72,7 +72,8 @@ fn find(
     options: &EngineOptions,
     names: &[String],
 ) -> Result<Vec<u64>, EngineError> {
-    let (inventory, ids) = (Inventory::read(&**disk)?, Engine::ids_of(&**disk)?);
+    let inventory = Inventory::read(&**disk)?;
+    let ids = Engine::ids_of(&**disk)?;
     let (place, exists) = IndexPlace::find(disk, options, inventory.as_ref())?;
     let Some(Ok((listed, Some(checkpoint)))) = exists.then(|| read(place, options)) else {
         return Ok(Vec::new());

@@ -118,7 +118,8 @@ impl Recovery {
             after = Some(*last);
             for (id, chunk) in page {
                 if !is_gone(chunk.location.position) {
-                    let (sequence, from) = (chunk.sequence, chunk.own_record());
+                    let sequence = chunk.sequence;
+                    let from = chunk.own_record();
                     if is_gone(from.position)
                         && let Some(link) = chunk.link_at(id, from)
                     {

@@ -75,7 +75,8 @@ impl Recovery {
             return Ok(false);
         }
         let cannot = || io_failure("scan a segment");
-        let (mut scanner, mut end) = (Scanner::new(segment, 0, false).map_err(cannot())?, 0);
+        let mut scanner = Scanner::new(segment, 0, false).map_err(cannot())?;
+        let mut end = 0;
         while let Some(found) = scanner.next().map_err(cannot())? {
             if let ScanItem::Bad { to: at, .. } | ScanItem::End { at, .. } = found {
                 end = at.next_multiple_of(COMMIT_ALIGN).max(end);

@@ -265,7 +265,8 @@ impl Engine {
     /// # Errors
     /// `Io` if the disk does not respond.
     pub async fn scan_index_file(&self) -> Result<bool, EngineError> {
-        let (store, mut piece) = (&self.inner.store, 0);
+        let store = &self.inner.store;
+        let mut piece = 0;
         let small_bytes = SMALL_INDEX_BYTES.min(64 * store.options.index_cache_bytes as u64);
         while store.does_seek() && store.index.place().folder.is_rotational() {
             let check = move |it: &Inner| Ok(it.store.index.is_piece_whole(piece));

@@ -177,7 +177,8 @@ pub(crate) fn ids_in_header(file: &dyn DiskFile, number: u64) -> Option<(DiskId,
     let mut ids = [0; 32];
     file.read_exact_at(IDS_AT, &mut ids).ok()?;
     let mut from = FieldReader(&ids);
-    let (disk_id, cluster) = (DiskId(from.array()?), ClusterId(from.array()?));
+    let disk_id = DiskId(from.array()?);
+    let cluster = ClusterId(from.array()?);
     read_header(file, disk_id, cluster, number).map(|_| (disk_id, cluster))
 }
 

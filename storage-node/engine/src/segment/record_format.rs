@@ -143,7 +143,8 @@ pub(crate) fn frame_sum(frame: &[u8]) -> u32 {
 /// The checksum of each frame of a payload that comes in two pieces.
 pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     let mut sums = Vec::with_capacity((first.len() + second.len()).div_ceil(FRAME_LEN));
-    let (mut crc, mut filled) = (0, 0);
+    let mut crc = 0;
+    let mut filled = 0;
     for mut piece in [first, second] {
         while !piece.is_empty() {
             let (now, later) = piece.split_at(piece.len().min(FRAME_LEN - filled));
@@ -152,7 +153,8 @@ pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
             piece = later;
             if filled == FRAME_LEN {
                 sums.push(crc);
-                (crc, filled) = (0, 0);
+                crc = 0;
+                filled = 0;
             }
         }
     }

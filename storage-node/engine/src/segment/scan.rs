@@ -189,7 +189,8 @@ impl<'a> Scanner<'a> {
 
     /// The offset just past the last non-zero byte in a range.
     fn last_written(&mut self, from: u64, to: u64) -> io::Result<Option<u64>> {
-        let (mut at, mut last) = (from, None);
+        let mut at = from;
+        let mut last = None;
         while at < to {
             let len = to_usize(to - at).min(WINDOW_LEN);
             let bytes = self.bytes(at, len)?;
@@ -310,7 +311,8 @@ impl<'a> Scanner<'a> {
     /// as corrupt, not the whole file.
     fn read_around_bad_sectors(&mut self, at: u64) -> io::Result<()> {
         const SECTOR: usize = 4096;
-        let (mut start, mut good) = (0, 0);
+        let mut start = 0;
+        let mut good = 0;
         let mut last = None;
         while start < self.window.len() {
             let absolute = at + start as u64;

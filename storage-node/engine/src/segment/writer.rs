@@ -227,7 +227,8 @@ impl Writer {
         let start = self.offset;
         let limit = (self.room_end - END_MARKER_ROOM).min(start + self.commit_bytes());
         let mut commit: Vec<PendingRecord> = Vec::new();
-        let (mut rows, mut chunks) = (HashSet::new(), HashSet::new());
+        let mut rows = HashSet::new();
+        let mut chunks = HashSet::new();
         let mut at = start;
         let mut next = Some(first);
         let synced = *self.store.synced.lock();

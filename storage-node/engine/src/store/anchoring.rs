@@ -24,7 +24,8 @@ impl Store {
     /// slot pointed into a deleted segment, a recovery without an index would conclude that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
-        let (horizon, synced) = (anchor.facts.horizon, *self.synced.lock());
+        let horizon = anchor.facts.horizon;
+        let synced = *self.synced.lock();
         while synced.segment > segment && !anchor.is_past(segment) {
             self.gate.check()?;
             let written = anchor.write(horizon, synced);

@@ -73,7 +73,8 @@ impl State {
             self.sums.add_usage(&key, row.partition, sum);
         }
         let record = |row: &RowEntry| (row.partition, row.location);
-        let (before, after) = (old.map(record), new.as_ref().map(record));
+        let before = old.map(record);
+        let after = new.as_ref().map(record);
         self.sums.replace_record(table.into(), &key, before, after);
 
         if let Some(old) = old {
@@ -109,7 +110,8 @@ impl State {
         old: Option<&ChunkEntry>,
     ) {
         let record = |chunk: &ChunkEntry| (chunk.partition, chunk.location);
-        let (before, after) = (old.map(record), new.as_ref().map(record));
+        let before = old.map(record);
+        let after = new.as_ref().map(record);
         self.sums
             .replace_record(ListKind::Chunk, &id.0, before, after);
 

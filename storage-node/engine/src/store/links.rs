@@ -47,7 +47,8 @@ impl Store {
 
     /// Returns the ids of the live links that point at the record at `target`.
     pub(crate) fn links_to(&self, target: Position) -> Result<Vec<ChunkId>, EngineError> {
-        let (mut ids, mut after) = (Vec::new(), LinkKey::before(target));
+        let mut ids = Vec::new();
+        let mut after = LinkKey::before(target);
         while let Some((link, _)) = self.next_link(after)?
             && link.target == target
         {

@@ -34,7 +34,8 @@ impl<'a> PrefetchingScanner<'a> {
 
     pub(crate) fn next(&mut self, store: &Store) -> Result<Option<ScanItem>, EngineError> {
         if self.ahead.is_empty() {
-            let (until, mut keys) = (self.scanner.offset() + self.ahead_bytes, BTreeSet::new());
+            let until = self.scanner.offset() + self.ahead_bytes;
+            let mut keys = BTreeSet::new();
             while self.ahead.len() < RECORDS_AHEAD_MAX
                 && self.scanner.offset() <= until
                 && let Some(found) = self.scanner.next().map_err(io_failure("scan a segment"))?

@@ -202,7 +202,8 @@ fn overlay<K: Ord, V>(
     below: impl Iterator<Item = (K, V)>,
     above: impl Iterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, V)> {
-    let (mut below, mut above) = (below.peekable(), above.peekable());
+    let mut below = below.peekable();
+    let mut above = above.peekable();
     std::iter::from_fn(move || {
         let order = match (below.peek(), above.peek()) {
             (Some((old, _)), Some((new, _))) => old.cmp(new),

@@ -47,7 +47,8 @@ impl Writer {
                 })
             })?;
         }
-        (self.is_recovering, self.lowest_recovered) = (false, None);
+        self.is_recovering = false;
+        self.lowest_recovered = None;
         if let Some(segment) = &self.segment {
             *self.store.synced.lock() = Position {
                 segment: segment.number,
