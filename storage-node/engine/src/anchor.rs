@@ -21,6 +21,7 @@ use super::segment::record_format::FieldReader;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
+use ringfort_ring::invariant;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -128,6 +129,18 @@ impl Anchor {
         };
         // Odd counters go in slot 0, even ones in slot 1.
         let slot = usize::from(facts.counter.is_multiple_of(2));
+        invariant!(
+            self.slots[1 - slot] == Some(self.facts),
+            "a torn write to slot {slot} of the anchor would lose the newest horizon"
+        );
+        invariant!(
+            self.slots
+                .iter()
+                .flatten()
+                .all(|old| old.horizon <= facts.horizon && old.synced <= facts.synced),
+            "the anchor goes back to {facts:?}"
+        );
+
         self.slots[slot] = None;
         self.file
             .write_all_at(SLOTS_AT[slot], &[IoSlice::new(&encode(&facts))])?;

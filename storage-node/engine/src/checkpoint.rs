@@ -16,6 +16,7 @@ use super::store::Store;
 use super::types::EngineError;
 use parking_lot::{Condvar, Mutex};
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::invariant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -242,6 +243,11 @@ impl Checkpointer {
         match written {
             Ok(()) => {
                 let mut state = store.state.write();
+                invariant!(
+                    frozen.checkpoint.stamp.number > state.stored_stamp.number
+                        && frozen.checkpoint.position >= self.reached(),
+                    "a checkpoint has replaced a newer one"
+                );
                 state.frozen = None;
                 state.checkpoints += 1;
                 state.stored_stamp = frozen.checkpoint.stamp;
@@ -272,6 +278,12 @@ impl Checkpointer {
     pub(super) fn freeze(&self, is_rebuilding: bool) -> CheckpointSnapshot {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
+        invariant!(
+            state.applied <= *self.store.synced.lock(),
+            "a checkpoint at {:?} covers records that are not synced",
+            state.applied
+        );
+
         if let Some(frozen) = state.frozen.take() {
             // The previous checkpoint failed, so its frozen table never reached the file. Merge the newer changes into that
             // table, so that this checkpoint writes both.

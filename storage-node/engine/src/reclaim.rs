@@ -31,6 +31,7 @@ use crate::disk::Disk;
 use crate::time_slice::now;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ringfort_ring::invariant;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -286,6 +287,15 @@ impl Compactor {
     /// Marks a segment as emptied. Returns whether a checkpoint has recorded that, so that its file may be deleted.
     fn note_emptied(&self, number: u64) -> bool {
         let mut state = self.store.state.write();
+        // A segment that is to be left was checked against the whole index instead: old indexes do not count removals separately.
+        invariant!(
+            state
+                .segments
+                .get(&number)
+                .is_none_or(|it| it.is_to_be_left || it.live_bytes <= it.removal_bytes),
+            "segment {number} counts as emptied, but has live records"
+        );
+
         // The segment's removals have been copied or are obsolete. Once a checkpoint stores zero live bytes, a start no longer
         // reports the file as missing.
         state.segments.change(number, |it| it.live_bytes = 0);
@@ -459,6 +469,12 @@ impl Compactor {
         }
         self.store.anchor_past(segment.number)?;
         self.store.update_inventory()?;
+        invariant!(
+            self.is_stored_as_empty(segment.number),
+            "segment {} is deleted before a checkpoint has stored it as empty",
+            segment.number
+        );
+
         let freed = segment
             .file
             .len()
@@ -476,6 +492,17 @@ impl Compactor {
         self.unlinked.lock().push(Arc::clone(segment));
         self.store.ask_free_bytes();
         Ok(freed)
+    }
+
+    /// Whether a segment has no live bytes, and a checkpoint that began after it was emptied is durable.
+    fn is_stored_as_empty(&self, number: u64) -> bool {
+        let state = self.store.state.read();
+        let emptied_after = self.emptied.lock().get(&number).copied();
+        state
+            .segments
+            .get(&number)
+            .is_some_and(|it| it.live_bytes == 0)
+            && emptied_after.is_some_and(|checkpoint| state.stored_stamp.number > checkpoint)
     }
 }
 

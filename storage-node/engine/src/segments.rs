@@ -3,6 +3,7 @@
 
 use super::segment::file::HEADER_LEN;
 use super::store::SegmentState;
+use ringfort_ring::invariant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
@@ -99,22 +100,26 @@ impl Segments {
 
     /// The numbers of the segments that have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<u64> {
+        invariant!(
+            self.totals == self.summed(),
+            "the totals differ from the sum over all segments"
+        );
         std::mem::take(&mut self.changed)
+    }
+
+    /// Computes the totals from scratch.
+    fn summed(&self) -> Totals {
+        let mut totals = Totals::default();
+        self.values().for_each(|segment| totals.add(segment));
+        totals
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
-    use super::*;
     use crate::disk::simulated::SimulatedDisk;
     use crate::testing::{create, row, write, write_rows};
-
-    fn summed(segments: &Segments) -> Totals {
-        let mut totals = Totals::default();
-        segments.values().for_each(|segment| totals.add(segment));
-        totals
-    }
 
     #[test]
     fn the_totals_follow_every_change() {
@@ -124,14 +129,14 @@ mod tests {
         let mut state = engine.inner.store.state.write();
         let segments = &mut state.segments;
         let totals = segments.totals();
-        assert_eq!(totals, summed(segments));
+        assert_eq!(totals, segments.summed());
         assert!((1..totals.written_bytes).contains(&totals.live_bytes));
         let last = segments.values().next_back().unwrap().clone();
         let first = *segments.keys().next().unwrap();
         segments.insert(first, last);
-        assert_eq!(segments.totals(), summed(segments));
+        assert_eq!(segments.totals(), segments.summed());
         segments.remove(first);
-        assert_eq!(segments.totals(), summed(segments));
+        assert_eq!(segments.totals(), segments.summed());
     }
 
     #[test]

@@ -25,6 +25,7 @@ pub fn create(disk: &SimulatedDisk) -> Engine {
 }
 
 pub fn create_with_reserve(disk: &SimulatedDisk, reserve_bytes: u64) -> Engine {
+    ringfort_ring::invariant::enable();
     let options = EngineOptions {
         segment_bytes: 24 << 10,
         reserve_bytes,

@@ -8,6 +8,7 @@ use super::record_format::{
 use crate::disk::DiskFile;
 use crate::types::{Ciphertext, EngineError};
 use bytes::Bytes;
+use ringfort_ring::invariant;
 use ringfort_types::fragment::FragmentSeal;
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::buffers::Buffer;
@@ -175,7 +176,10 @@ fn is_intact(
     let Some((_, _, sums)) = judge_front(salt, location, front) else {
         return false;
     };
-    debug_assert_eq!(sums.len(), 4 * to_usize(frame_count(location.payload_len)));
+    invariant!(
+        sums.len() == 4 * to_usize(frame_count(location.payload_len)),
+        "the record at {location:?} does not have one checksum per frame"
+    );
     let wanted = sums.chunks_exact(4).skip(first);
     for (frame, sum) in frames.chunks(FRAME_LEN).zip(wanted) {
         if frame_sum(frame).to_le_bytes() != sum {

@@ -25,6 +25,7 @@ use crate::store::{DurableRecord, Store};
 use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use link::LinkAdmission;
+use ringfort_ring::invariant;
 use ringfort_wire::buffers::HUGE_PAGE_BYTES;
 use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
@@ -512,6 +513,15 @@ impl Writer {
     }
 
     fn apply(&self, prepared: &PendingRecord) -> Result<(), EngineError> {
+        invariant!(
+            matches!(
+                prepared.item.origin,
+                RecordSource::Copied { .. } | RecordSource::Recovered { .. }
+            ) || prepared.sequence >= self.store.state.read().next_sequence,
+            "a new record reuses sequence number {}",
+            prepared.sequence
+        );
+
         // The index keeps a row's state for a long time. Copy it, so that it does not keep the whole network buffer alive, body
         // included.
         let state = Bytes::copy_from_slice(match prepared.item.entry {
@@ -521,13 +531,20 @@ impl Writer {
             }
             _ => &[],
         });
-        let applied = self.store.apply(&DurableRecord {
+        self.store.apply(&DurableRecord {
             entry: &prepared.item.entry,
             sequence: prepared.sequence,
             location: prepared.location,
             state: &state,
-        });
-        applied.map(drop)
+        })?;
+
+        if let Entry::Fact { key, value } = &prepared.item.entry {
+            invariant!(
+                self.store.fact(*key) >= *value,
+                "{key:?} is acknowledged, but not in effect"
+            );
+        }
+        Ok(())
     }
 
     /// A failed write may leave parts of the commit in the file. Truncate them, or a refused record could be read back after a

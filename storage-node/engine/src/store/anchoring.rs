@@ -2,6 +2,7 @@
 
 use super::Store;
 use crate::types::EngineError;
+use ringfort_ring::invariant;
 
 impl Store {
     /// Durably writes the last synced position to the anchor, and `horizon` to both of its slots. Does nothing if they are there
@@ -31,6 +32,10 @@ impl Store {
             let written = anchor.write(horizon, synced);
             written.map_err(|error| self.refuse("write the anchor", &error))?;
         }
+        invariant!(
+            anchor.is_past(segment),
+            "segment {segment} is deleted before the log is synced beyond it"
+        );
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use crate::types::EngineError;
 use crate::usage::UsageDelta;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::invariant;
 use ringfort_types::id::{ChunkId, RowKey};
 
 /// A durable record to be applied.
@@ -57,6 +58,12 @@ impl State {
 
     fn take_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
+            // A segment file that was missing at an earlier start and has returned is listed as empty, so its records lie past its end.
+            invariant!(
+                location.position.offset >= segment.end
+                    || segment.live_bytes >= segment.removal_bytes + location.record_len(),
+                "the record at {location:?} was not counted in its segment's live bytes"
+            );
             segment.live_bytes = segment.live_bytes.saturating_sub(location.record_len());
         });
     }

@@ -6,6 +6,7 @@ use super::super::segment::record_format::FactKey;
 use super::super::types::PartitionFacts;
 use crate::partition_map::PartitionMap;
 use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::invariant;
 use ringfort_types::id::BucketId;
 use std::collections::HashMap;
 
@@ -49,6 +50,10 @@ impl Facts {
     }
 
     pub fn insert(&mut self, key: FactKey, fact: FactEntry) {
+        invariant!(
+            self.get(&key).is_none_or(|old| old.value <= fact.value),
+            "{key:?} goes back to {fact:?}"
+        );
         let held = match FactScope::of(key) {
             FactScope::Partition(partition) => self.partitions.entry(partition).or_default(),
             FactScope::Bucket(bucket) => self.buckets.entry(bucket).or_default(),

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 fn options() -> EngineOptions {
+    ringfort_ring::invariant::enable();
     EngineOptions {
         segment_bytes: 8 << 20,
         checkpoint_rows: 500,

@@ -19,8 +19,9 @@ pub(crate) const BUCKET: BucketId = BucketId([7; 16]);
 pub(crate) const UPLOAD: UploadId = UploadId([9; 16]);
 pub(crate) const DISK_ID: DiskId = DiskId([1; 16]);
 
-/// Returns options for an engine with small segments and commits, and without threads.
+/// Returns options for an engine with small segments and commits, and without threads. Also turns on the engine's invariants.
 pub(crate) fn options() -> EngineOptions {
+    ringfort_ring::invariant::enable();
     EngineOptions {
         segment_bytes: 24 << 10,
         commit_bytes: 8 << 10,

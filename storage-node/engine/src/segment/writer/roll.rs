@@ -9,6 +9,7 @@ use crate::segment::record_format::{Entry, encode, record_len};
 use crate::segment::zeros::Preallocation;
 use crate::store::SegmentState;
 use crate::types::{EngineError, EngineOptions};
+use ringfort_ring::invariant;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -23,6 +24,13 @@ impl Writer {
         let (previous, stored) = {
             let state = store.state.read();
             let segments = &state.segments;
+            invariant!(
+                segments
+                    .values()
+                    .all(|it| it.file.first_sequence <= self.next_sequence),
+                "sequence number {} is below the first one of an older segment",
+                self.next_sequence
+            );
             let previous = segments.last_key_value().map_or(0, |(number, _)| *number);
             (previous, segments.values().map(|it| it.end).sum())
         };
