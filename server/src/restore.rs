@@ -29,19 +29,20 @@ use std::sync::Arc;
 /// What a restore has found.
 #[derive(Debug, Serialize)]
 pub struct RestoreReport {
-    /// Whether nothing can be missing from these folders. For an atomic copy, that rests on the operator's word.
+    /// Whether these folders are known to be complete. For an atomic copy, this trusts the operator's claim that it is atomic.
     pub is_whole: bool,
-    /// When the pin that the copy was made under was taken.
+    /// The time of the backup pin, if the copy was made under one.
     pub pinned_at_ms: Option<u64>,
-    /// What is known to be missing.
+    /// A message for each disk, segment or byte range that is missing or damaged.
     pub holes: Vec<String>,
-    /// Whether the process's own files were made anew.
+    /// Whether the process's own files, such as its identity, were missing and have been recreated.
     pub is_rebuilt: bool,
-    /// Whether it is a lone server, whose next start finishes the restore.
+    /// Whether the folders belong to a lone server. Its next start finishes the restore, without `unsafe-recover`.
     pub is_alone: bool,
 }
 
-/// Restores `data` with the disks `named`, or else with those that it remembers. Safe to repeat. Blocks.
+/// Restores the data folder `data` and the disks in `named`. If `named` is empty, restores the disks that the folder's saved
+/// settings list. This function blocks, and is safe to repeat.
 pub fn restore(
     data: &Path,
     named: &[PathBuf],
@@ -62,6 +63,8 @@ pub fn restore(
         let first = folders[0].display();
         return Err(Failure::usage(format!("{first} holds no disk: {why}")));
     }
+
+    // Check everything before the first change.
     let _lock = folder::open(data)?;
     let mut homes = restored::copies(&disks);
     homes.push(data.clone());
@@ -82,6 +85,8 @@ pub fn restore(
             "--raise-level is for a lone server: for a cluster, give it to `ringfort unsafe-recover --restored`",
         ));
     }
+
+    // Restore the process's own files.
     let is_rebuilt = match is_server {
         true => restored::rebuild(data, &homes, &layout, node)?,
         false => own_files::rebuild(data, &layout, node)?,
@@ -114,7 +119,8 @@ pub fn restore(
         holes.extend(found.iter().map(|hole| format!("{shown}/{hole}")));
         marks.push(disk_layout::mark_restored(folder, id, &layout, pin).map_err(Failure::start)?);
     }
-    // Nobody reads the plan of a lone server.
+
+    // In a cluster, `unsafe-recover` prints these warnings. A lone server does not need that command, so report them here.
     if is_alone && pin.is_none() {
         holes.extend(warnings(&layout, &Vec::from_iter(&marks)));
     }
@@ -128,6 +134,7 @@ pub fn restore(
     })
 }
 
+/// Returns a message for each of this process's disks that has no copy, and for each disk that left the cluster after the pin.
 fn missing_disks(
     now: &Layout,
     copies: &[DiskCopy],
@@ -140,6 +147,7 @@ fn missing_disks(
     let left = &used(copies[0].pinned_layout().unwrap_or(now)) - &used(now);
     let mut missing = &used(now) - &BTreeSet::from_iter(copies.iter().map(|it| it.ids().0));
     missing.retain(|id| now.node_of(*id).is_some_and(&is_own));
+
     let missing = missing.iter().map(|id| format!(
         "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
          --restored --give-up {id}`"
@@ -148,7 +156,8 @@ fn missing_disks(
     missing.chain(left.into_iter().map(has_left)).collect()
 }
 
-/// A copy in another place still remembers the disks of its original, which must not be touched.
+/// Returns the disks that the saved settings in `data` list. Fails if the folder has moved and a disk lies outside it: that
+/// path may still be a disk of the original store, which must not be touched.
 fn remembered(data: &Path) -> Result<Vec<PathBuf>, Failure> {
     let kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
     let disks = remembered_disks(data)?;
@@ -174,13 +183,14 @@ fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure
     ))
 }
 
-/// Locks and reads the disks, side by side.
+/// Locks and checks all disks in parallel, without changing any.
 fn check_all(disks: &[PathBuf], kind: CopyKind) -> Result<Vec<DiskCopy>, Failure> {
     let check = |folder: &Path| DiskCopy::check(Arc::new(OsDisk::open(folder)?), kind);
     let checked = std::thread::scope(|scope| {
         let threads = Vec::from_iter(disks.iter().map(|it| scope.spawn(move || check(it))));
         Vec::from_iter(threads.into_iter().map(|it| it.join()))
     });
+
     let mut copies: Vec<DiskCopy> = Vec::new();
     for (folder, copy) in disks.iter().zip(checked) {
         let refusal = |why: String| {

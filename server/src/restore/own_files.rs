@@ -1,4 +1,5 @@
-//! Finds out whose disks these are, and rebuilds that node's folder from the layout and the files that an operator has kept.
+//! Finds the node that a set of restored disks belongs to, and rebuilds its data folder from the layout and from the files that
+//! the operator has kept.
 
 use crate::failure::Failure;
 use crate::folder::{self, admin_token, remembered_path};
@@ -14,7 +15,7 @@ use ringfort_wire::identity::Identity;
 use ringfort_wire::message::Role;
 use std::path::{Path, PathBuf};
 
-/// The node that the folder and all disks belong to. Of a server with several nodes, the first.
+/// Returns the node that the folder and all disks belong to. If one server runs several nodes, returns the first of them.
 pub(super) fn owner<'a, 'd>(
     data: &Path,
     layout: &'a Layout,
@@ -24,6 +25,7 @@ pub(super) fn owner<'a, 'd>(
     let own = look_at_layout(data).ok().flatten();
     let own_cluster = own.map_or(layout.cluster, |it| it.cluster);
     let identity = Identity::load(data).map_err(Failure::start)?;
+
     let mut owner = identity.map(|it| it.name().id);
     for (folder, copy) in disks {
         let (disk, cluster) = copy.ids();
@@ -38,15 +40,18 @@ pub(super) fn owner<'a, 'd>(
             )));
         }
     }
+
     let node = owner.and_then(|id| layout.node(id)).map(|(_, node)| node);
     node.ok_or_else(|| Failure::usage("these disks were removed from their cluster: `ringfort extract` reads what they still hold"))
 }
 
-/// Returns whether the folder needed it. The membership is written last.
+/// Recreates the node's settings, id and membership in `data` if the membership is missing, and returns whether it did.
+/// The membership is written last, so an interrupted rebuild starts over.
 pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<bool, Failure> {
     if member::load(data, Role::Node)?.is_some() {
         return Ok(false);
     }
+
     let authority = Authority::load(data).map_err(Failure::start)?;
     let given = admin_token::chosen_for_new_folder(data)?;
     let path = folder::admin_token_path(data);
@@ -60,6 +65,7 @@ pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<
             node.name
         )));
     }
+
     let token = given.map_or_else(|| secrets::read_line(&path), Ok)?;
     let kept = NodeArgs {
         name: Some(node.name.clone()),

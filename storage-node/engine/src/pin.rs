@@ -1,7 +1,9 @@
 //! A pin makes a running disk safe to copy: it closes the newest segment, lists all closed ones, and pauses compaction.
 //!
-//! Those files then neither change nor vanish, and they hold the whole disk as it was. An ended pin keeps its file, because a
-//! copy that deletes nothing would otherwise keep an old pin that seems to be in force.
+//! The listed segments then neither change nor vanish, and together they hold the disk's state at the moment of the pin.
+//!
+//! When a pin ends, its file is overwritten rather than deleted. Otherwise a backup tool that never deletes files, such as rsync
+//! without `--delete`, would keep the old file, and a later backup would appear to be pinned.
 
 use crate::Engine;
 use crate::disk::Disk;
@@ -24,7 +26,7 @@ const MAGIC: &[u8] = b"RFPIN001";
 pub(crate) struct PinFile {
     pub(crate) status: PinStatus,
     pub(crate) horizon: Timestamp,
-    /// In ascending order.
+    /// The numbers of the pinned segments, in ascending order.
     pub(crate) segments: Vec<u64>,
     pub(crate) layout: Option<Layout>,
 }
@@ -33,7 +35,7 @@ pub(crate) struct PinFile {
 ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>, Option<Layout>)]);
 
 impl PinFile {
-    /// `None` if it is missing or damaged: either way, it promises nothing.
+    /// Reads the disk's pin file. Returns `None` if the file is missing or damaged; the disk then counts as not pinned.
     pub(crate) fn read(disk: &dyn Disk) -> Option<Self> {
         let file = disk.open(PIN_NAME).ok()?;
         let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
@@ -72,10 +74,10 @@ pub(crate) fn remove_if_there(disk: &dyn Disk, name: &str) -> io::Result<()> {
     }
 }
 
-/// An open disk's last pin.
+/// The status of an open disk's most recent backup pin, which may have ended.
 #[derive(Debug)]
 pub(crate) struct PinSlot {
-    /// Held while the pin changes, and while a segment is unlinked.
+    /// Locked while the pin changes and while compaction unlinks a segment, so that the two never overlap.
     changing: Mutex<()>,
     status: Mutex<Option<PinStatus>>,
 }
@@ -85,7 +87,7 @@ impl PinSlot {
         let has_file = names.iter().any(|name| name == PIN_NAME);
         let pin = has_file.then(|| PinFile::read(disk));
         let status = pin.flatten().map(|it| it.status);
-        // Once a restored disk has run, a second return to its pin would undo new writes.
+        // The first start after a restore removes the pin. Restoring to that pin again would undo all writes from now on.
         let status = status.filter(|it| it.state != PinState::Restored);
         if has_file && status.is_none() {
             PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
@@ -100,7 +102,8 @@ impl PinSlot {
         self.status.lock().filter(|it| it.state == PinState::Held)
     }
 
-    /// Keeps pins away while a segment is unlinked. Fails if one has come since compaction began its step.
+    /// Returns a guard that delays new pins while compaction unlinks a segment. Fails if the disk is pinned, which happens
+    /// when a pin is taken in the middle of a compaction step.
     pub(crate) fn exclude(&self) -> Result<MutexGuard<'_, ()>, EngineError> {
         let changing = self.changing.lock();
         match self.held() {
@@ -113,7 +116,7 @@ impl PinSlot {
 }
 
 impl Store {
-    /// Gives the pin the state that `next` chooses, if any. Returns what it was.
+    /// Ends the pin with the state that `next` returns, or leaves it alone if that is `None`. Returns the previous status.
     fn end_pin(
         &self,
         next: impl Fn(PinStatus) -> Option<PinState>,
@@ -130,7 +133,8 @@ impl Store {
                 segments: Vec::new(),
                 layout: None,
             };
-            // A full disk must get rid of its pin too.
+
+            // A full disk may have no room for the new file. Delete the old one then, so that compaction can resume.
             let written = ended
                 .write(&*self.disk)
                 .or_else(|_| PinFile::remove(&*self.disk));
@@ -143,7 +147,8 @@ impl Store {
 }
 
 impl Engine {
-    /// Pins all that the disk has acknowledged, unless a pin is in force. Returns the one that is in force now.
+    /// Pins the segments that hold all writes acknowledged so far, and returns the new pin's status. If the disk is already
+    /// pinned, returns the status of the existing pin instead.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
@@ -162,6 +167,8 @@ impl Engine {
             if let Some(held) = store.pin.held() {
                 return Ok(held);
             }
+
+            // Close the active segment, so that every acknowledged write is in a file that no longer changes.
             let mut closed = inner.end_segment().done;
             while inner.step() {}
             let closed = match store.options.is_driven_by_caller {
@@ -169,10 +176,14 @@ impl Engine {
                 false => closed.blocking_recv().ok(),
             };
             closed.ok_or_else(crate::stopped)??;
+
+            // Pin every segment except the new active one.
             let mut segments: Vec<u64> = store.state.read().segments.keys().copied().collect();
             segments.pop();
-            // Or a start after a crash would rewrite the last end marker.
+            // Record in the anchor file that the pinned segments are fully synced. Otherwise, crash recovery would rewrite the
+            // last one's end marker while the backup reads it.
             store.anchor_past(segments.last().copied().unwrap_or(0))?;
+
             let disks = layout.iter().flat_map(|it| &it.disks);
             let status = PinStatus {
                 disks: disks.filter(|it| it.standing != DiskStanding::Out).count() as u64,
@@ -194,7 +205,7 @@ impl Engine {
         .await
     }
 
-    /// Ends a pin whose time is over, or whose disk has reached its reserve. Returns the last pin.
+    /// Ends the pin if it has expired or the disk is full. Returns the status of the most recent pin, even if it has ended.
     ///
     /// # Errors
     /// `Io`.
@@ -212,7 +223,7 @@ impl Engine {
         Ok(*self.inner.store.pin.status.lock())
     }
 
-    /// Ends the pin. Returns what it was until now.
+    /// Ends the pin. Returns its previous status, which tells the caller whether the pin held throughout the backup.
     ///
     /// # Errors
     /// `Io`.

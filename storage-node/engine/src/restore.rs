@@ -1,8 +1,9 @@
 //! Turns a copy of a disk into a log that an ordinary start accepts.
 //!
-//! The files of a running disk are copied at different times, so its index and its anchor may not match its segments. The index
-//! is dropped, holes are padded with records that say nothing, and a last segment ends the disk's identities: it has forgotten
-//! what it said, and must not vote.
+//! The files of a running disk are copied at different times, so its index and its anchor may not match its segments. A
+//! restore therefore drops the index, and overwrites damaged ranges ("holes") with records that have no effect. It then adds a
+//! segment that marks the disk's replica of every partition as lost. The copy lacks the votes that the disk cast after the
+//! backup, so it must not vote again as the same replica.
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
@@ -23,30 +24,32 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What a fact's record takes.
+/// The size in bytes of a record that stores one fact, such as "this partition is lost".
 const FACT_LEN: usize = 2 * HEAD_LEN;
 
 /// How a copy was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
-    /// File by file, while the disk ran. Anything may be missing.
+    /// The files were copied one by one while the disk was in use. Anything may be missing.
     Live,
-    /// Like that, under a pin. The disk returns to the moment of the pin.
+    /// The files were copied while a backup pin kept the segments unchanged. The disk returns to the moment of the pin.
     Pinned,
-    /// At one moment, or while the disk was stopped. It needs no repair.
+    /// All files were copied at one instant, or while the disk was stopped. Such a copy needs no repair.
     Atomic,
 }
 
-/// A copy that has been read, and not changed yet. All methods block.
+/// A backup copy of a disk that has been checked, but not yet modified. All methods block.
 #[derive(Debug)]
 pub struct DiskCopy {
     disk: Arc<dyn Disk>,
     log: LogReader,
     kind: CopyKind,
     pin: Option<PinFile>,
+    /// A message for the operator about each missing segment and damaged range.
     holes: Vec<String>,
-    /// By segment: ranges to pad, and where an end marker is missing.
+    /// The damaged byte ranges to overwrite with padding, each with the number of its segment.
     gaps: Vec<(u64, Range<u64>)>,
+    /// The segments that need an end marker, each with the offset at which its intact records end.
     open_ends: Vec<(u64, u64)>,
     last_sequence: u64,
     newest_row: Timestamp,
@@ -56,13 +59,14 @@ impl DiskCopy {
     /// Checks every record that is to be kept, unless the copy is atomic.
     ///
     /// # Errors
-    /// `InvalidData` if it is not a whole copy of that kind; any system error.
+    /// `InvalidData` if a pinned or atomic copy is incomplete or damaged; any system error.
     pub fn check(disk: Arc<dyn Disk>, kind: CopyKind) -> io::Result<Self> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         let log = LogReader::open(Arc::clone(&disk))?
             .ok_or_else(|| io::Error::other("it holds no disk"))?;
         let pin = PinFile::read(&*disk)
             .filter(|it| matches!(it.status.state, PinState::Held | PinState::Restored));
+
         let there = log.segments();
         let (kept, missing): (Vec<u64>, Vec<u64>) = match (kind, &pin) {
             (CopyKind::Pinned, Some(pin)) => pin
@@ -78,9 +82,11 @@ impl DiskCopy {
             (CopyKind::Atomic, _) if log.synced().is_none() => {
                 return Err(invalid("its anchor is missing or damaged"));
             }
-            // Only an index can tell. A live copy is not whole either way, and a start checks an atomic one again.
+            // Without a readable index or inventory, missing segments go unnoticed here. That is safe: a live copy is never
+            // reported as complete, and the next start checks an atomic copy again.
             _ => (there, log.missing_segments().unwrap_or_default()),
         };
+
         let is_missing = |it| format!("{} is missing", segment_name(it));
         let mut copy = Self {
             disk,
@@ -96,25 +102,27 @@ impl DiskCopy {
         if kind != CopyKind::Atomic {
             kept.into_iter().try_for_each(|it| copy.scan(it))?;
         }
+
         match copy.holes.first() {
             Some(hole) if kind != CopyKind::Live => Err(invalid(hole)),
             _ => Ok(copy),
         }
     }
 
-    /// The disk and its cluster.
+    /// Returns the ids of the disk and of its cluster.
     #[must_use]
     pub fn ids(&self) -> (DiskId, ClusterId) {
         self.log.ids()
     }
 
-    /// When the pin that it was copied under was taken.
+    /// Returns the time at which the disk was pinned, or `None` if it was copied without a pin.
     #[must_use]
     pub fn pinned_at_ms(&self) -> Option<u64> {
         self.pin.as_ref().map(|it| it.status.at_ms)
     }
 
-    /// The layout of the moment that it returns to. Its other files may tell of later moves.
+    /// Returns the cluster's layout at the time of the pin, if the disk is being restored to its pin. The layout files in the
+    /// backup may be newer, and show partitions that moved after the pin.
     #[must_use]
     pub fn pinned_layout(&self) -> Option<&Layout> {
         let pin = self.pin.as_ref().filter(|_| self.kind == CopyKind::Pinned);
@@ -128,6 +136,7 @@ impl DiskCopy {
     fn scan(&mut self, number: u64) -> io::Result<()> {
         let (segment, name) = (self.segment(number)?, segment_name(number));
         self.last_sequence = self.last_sequence.max(segment.first_sequence);
+
         let mut scanner = Scanner::new(&segment, 0, true)?;
         let (mut good_to, mut is_bad) = (HEADER_LEN, false);
         while let Some(found) = scanner.next()? {
@@ -166,15 +175,18 @@ impl DiskCopy {
         Ok(())
     }
 
-    /// Repairs it, and returns its holes. `layout` is the newest that the disk can have known. After an interruption, the disk
-    /// does not open until this has been repeated.
+    /// Repairs the copy so that an engine can open it, and returns a message for each missing or damaged part.
+    ///
+    /// `layout` must be at least as new as any layout that the disk has seen. If the repair is interrupted, the disk does not
+    /// open until the restore has been repeated.
     ///
     /// # Errors
     /// Any system error.
     pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
         let disk = &*self.disk;
         if let Some(mut pin) = self.pin.clone() {
-            // Padding hides a hole from the next check.
+            // Once a pinned segment has been repaired, a second check would find it intact although it has lost records.
+            // Dismiss the pin first, so that the copy can never pass for the pinned state.
             let gaps = self.gaps.iter().map(|it| it.0);
             let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
             pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
@@ -183,26 +195,32 @@ impl DiskCopy {
             };
             pin.write(disk)?;
         }
+
         if self.kind == CopyKind::Atomic {
-            // An index on another device is lost, or of another moment.
+            // An index that was kept on another device is not part of the atomic copy, so it may not match the log.
             if !disk.list()?.iter().any(|name| name == INDEX_NAME) {
                 forget_index(disk)?;
             }
             return Ok(self.holes);
         }
+
+        // A disk without its anchor file does not open. Remove that file first and create it last, so that a half-restored
+        // disk cannot start.
         let anchor = Anchor::open(disk).ok().flatten();
         let mut horizon = anchor.map_or(self.newest_row, |it| it.facts.horizon);
         remove_if_there(disk, ANCHOR_NAME)?;
         disk.sync_directory()?;
         forget_index(disk)?;
+
         let there = self.log.segments();
         if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
             horizon = pin.horizon;
             let names = disk.list()?;
-            // Older ones too: a copy that deletes nothing keeps what compaction has removed.
+            // This includes segments older than the pin. A backup tool that never deletes files, such as rsync without
+            // `--delete`, keeps segments that compaction removed long ago.
             let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
             for number in there.iter().filter(is_other) {
-                // They may hold the only copy of later writes.
+                // Rename the segment instead of deleting it: it may hold the only copy of writes made after the pin.
                 let name = segment_name(*number);
                 let mut aside = format!("unpinned-{name}");
                 while names.contains(&aside) {
@@ -211,6 +229,8 @@ impl DiskCopy {
                 disk.rename(&name, &aside)?;
             }
         }
+
+        // Padding sets a floor (the ballot up to which a replica refuses writes) of zero, which changes nothing.
         for (number, gap) in &self.gaps {
             let nothing = std::iter::repeat((FactKey::Floor(PartitionId(0)), 0));
             write_facts(&self.segment(*number)?, gap.clone(), nothing)?;
@@ -218,6 +238,8 @@ impl DiskCopy {
         for (number, end) in &self.open_ends {
             write_end_marker(&self.segment(*number)?, *end, 0, Position::default())?;
         }
+
+        // Mark the replica of every partition as lost, in a new segment.
         let previous = there.last().copied().unwrap_or(0);
         let header = (previous + 1, self.last_sequence + 1, previous);
         let last = SegmentFile::create(disk, self.ids(), header, 0)?;
@@ -225,6 +247,7 @@ impl DiskCopy {
             .map(|it| (FactKey::Lost(PartitionId(it)), layout.version + 1));
         let offset = HEADER_LEN + (lost.len() * FACT_LEN) as u64;
         write_facts(&last, HEADER_LEN..offset, lost)?;
+
         let (disk_id, cluster) = self.ids();
         let segment = last.number;
         let facts = AnchorFacts {
@@ -238,7 +261,8 @@ impl DiskCopy {
     }
 }
 
-/// Durably fills a range with facts; the last one is stretched to its end. A range too short for one is the padding of a commit.
+/// Fills `range` with records of `facts`, and syncs the file. The last record is lengthened to reach the end of the range.
+/// A range that is too short for any record can only be the padding after a commit, and is filled with zeros.
 fn write_facts(
     segment: &SegmentFile,
     range: Range<u64>,

@@ -1,4 +1,4 @@
-//! Pins, and copies of a running disk.
+//! Tests backup pins, and the restore of copies that were made while the disk was in use.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -201,7 +201,7 @@ fn damage_is_listed_and_never_passes_for_the_pin() {
             copy.open(name).unwrap().set_len(len).unwrap()
         });
     }
-    // A record's head, and its payload.
+    // Flip a bit in a record's header, and then one in its payload.
     for offset in [8, 200] {
         check(1..2, &|copy| {
             assert!(copy.flip_bit(name, HEADER_LEN + offset, 0))
