@@ -93,7 +93,8 @@ pub fn restore(
     };
     if demo_disks.is_empty() {
         let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
-        (kept.data, kept.disk) = (Some(data.clone()), folders);
+        kept.data = Some(data.clone());
+        kept.disk = folders;
         folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
     }
     for home in &homes {
@@ -109,7 +110,8 @@ pub fn restore(
     let pin = pinned_at_ms.filter(|_| kind == CopyKind::Pinned);
     let mut marks = Vec::new();
     for (folder, copy) in disks.iter().zip(copies) {
-        let (id, shown) = (copy.ids().0, folder.display());
+        let (id, _) = copy.ids();
+        let shown = folder.display();
         if let Some(then) = copy.pinned_layout() {
             file::create_folder(&folder.join(disk_layout::FOLDER)).map_err(Failure::start)?;
             disk_layout::write(folder, then).map_err(Failure::start)?;

@@ -31,9 +31,9 @@ pub(super) fn owner<'a, 'd>(
         let (disk, cluster) = copy.ids();
         let node = layout.node_of(disk).map(|it| it.id);
         owner = owner.or(node);
-        if [own_cluster, layout.cluster] != [cluster; 2]
-            || has_one_node && node.is_some() && node != owner
-        {
+        let is_other_cluster = cluster != own_cluster || cluster != layout.cluster;
+        let is_other_node = has_one_node && node.is_some() && node != owner;
+        if is_other_cluster || is_other_node {
             return Err(Failure::usage(format!(
                 "{} belongs to another node or cluster than the other folders: restore one node at a time",
                 folder.display()
