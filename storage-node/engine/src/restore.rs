@@ -4,6 +4,11 @@
 //! restore therefore drops the index, and overwrites damaged ranges ("holes") with records that have no effect. It then adds a
 //! segment that marks the disk's replica of every partition as lost. The copy lacks the votes that the disk cast after the
 //! backup, so it must not vote again as the same replica.
+//!
+//! A damaged record that has been replaced or removed is not a hole (see `superseded.rs`). It stays as it is, and the next start
+//! skips it. Overwriting it would be riskier: a crash could tear its header, which is the proof that the damage is harmless.
+
+mod superseded;
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
@@ -14,7 +19,7 @@ use crate::salvage::LogReader;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::segment::location::Position;
 use crate::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, encode, number};
-use crate::segment::scan::{ScanItem, Scanner};
+use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::writer::write_end_marker;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
@@ -23,6 +28,7 @@ use ringfort_wire::message::PinState;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
+use superseded::DamagedPayloads;
 
 /// The size in bytes of a record that stores one fact, such as "this partition is lost".
 const FACT_LEN: usize = 2 * HEAD_LEN;
@@ -53,6 +59,36 @@ pub struct DiskCopy {
     open_ends: Vec<(u64, u64)>,
     last_sequence: u64,
     newest_row: Timestamp,
+}
+
+/// A part of a segment that holds no intact record: damaged bytes, or the place where the end marker is missing.
+#[derive(Debug)]
+struct Flaw {
+    segment: u64,
+    /// The offset at which the preceding intact record ends.
+    from: u64,
+    /// The offset of the next intact record, or `None` if the segment has no more.
+    to: Option<u64>,
+    /// The records in this part that have an intact header but a damaged payload.
+    records: Vec<Position>,
+    /// Whether this part may have held other records too, which cannot be identified.
+    may_hide_records: bool,
+}
+
+impl Flaw {
+    fn starting_at(segment: u64, from: u64) -> Self {
+        Self {
+            segment,
+            from,
+            to: None,
+            records: Vec::new(),
+            may_hide_records: false,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.records.is_empty() && !self.may_hide_records
+    }
 }
 
 impl DiskCopy {
@@ -100,7 +136,7 @@ impl DiskCopy {
             newest_row: Timestamp::ZERO,
         };
         if kind != CopyKind::Atomic {
-            kept.into_iter().try_for_each(|it| copy.scan(it))?;
+            copy.find_holes(&kept)?;
         }
 
         match copy.holes.first() {
@@ -133,46 +169,100 @@ impl DiskCopy {
         SegmentFile::open(self.disk.open(&segment_name(number))?, self.ids(), number)
     }
 
-    fn scan(&mut self, number: u64) -> io::Result<()> {
-        let (segment, name) = (self.segment(number)?, segment_name(number));
-        self.last_sequence = self.last_sequence.max(segment.first_sequence);
+    /// Reads the segments in `kept`, and notes all damage except that in superseded records.
+    fn find_holes(&mut self, kept: &[u64]) -> io::Result<()> {
+        let mut damaged = DamagedPayloads::default();
+        let mut flaws = Vec::new();
+        for number in kept {
+            flaws.extend(self.scan(*number, &mut damaged)?);
+        }
 
-        let mut scanner = Scanner::new(&segment, 0, true)?;
-        let (mut good_to, mut is_bad) = (HEADER_LEN, false);
-        while let Some(found) = scanner.next()? {
-            match found {
-                ScanItem::Record(record) if record.is_payload_good => {
-                    let at = record.location.position.offset;
-                    if std::mem::take(&mut is_bad) {
-                        self.holes
-                            .push(format!("{name} is damaged from byte {good_to} to {at}"));
-                        self.gaps.push((number, good_to..at));
-                    }
-                    good_to = at + record.location.record_len();
-                    self.last_sequence = self.last_sequence.max(record.head.sequence);
-                    if let Entry::Row { ballot, .. } = record.entry {
-                        self.newest_row = self.newest_row.max(ballot.time);
-                    }
-                }
-                ScanItem::Record(_) | ScanItem::Bad { .. } => is_bad = true,
-                ScanItem::End {
-                    is_closed: true, ..
-                } if !is_bad => {}
-                ScanItem::End { .. } => {
-                    let end = Position {
-                        segment: number,
-                        offset: good_to.next_multiple_of(COMMIT_ALIGN),
-                    };
-                    if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it)
-                    {
-                        self.holes
-                            .push(format!("{name} breaks off at byte {good_to}"));
-                    }
-                    self.open_ends.push((number, good_to));
-                }
+        let superseded =
+            damaged.find_superseded(kept, |number, visit| self.read_headers(number, visit))?;
+        for flaw in flaws {
+            let has_live_record = flaw.records.iter().any(|it| !superseded.contains(it));
+            if has_live_record || flaw.may_hide_records {
+                self.plan_repair(&flaw);
             }
         }
         Ok(())
+    }
+
+    /// Verifies every record of one segment, passes it to `damaged`, and returns the segment's flaws.
+    fn scan(&mut self, number: u64, damaged: &mut DamagedPayloads) -> io::Result<Vec<Flaw>> {
+        let segment = self.segment(number)?;
+        self.last_sequence = self.last_sequence.max(segment.first_sequence);
+
+        let mut scanner = Scanner::new(&segment, 0, true)?;
+        let mut flaws = Vec::new();
+        // Collects the damage since the last intact record.
+        let mut flaw = Flaw::starting_at(number, HEADER_LEN);
+        while let Some(found) = scanner.next()? {
+            let record = match found {
+                ScanItem::Record(record) => record,
+                ScanItem::End {
+                    is_closed: true, ..
+                } => break,
+                ScanItem::Bad { .. } | ScanItem::End { .. } => {
+                    flaw.may_hide_records = true;
+                    continue;
+                }
+            };
+
+            damaged.note(&record);
+            self.last_sequence = self.last_sequence.max(record.head.sequence);
+            if let Entry::Row { ballot, .. } = record.entry {
+                self.newest_row = self.newest_row.max(ballot.time);
+            }
+
+            let at = record.location.position;
+            if !record.is_payload_good {
+                flaw.records.push(at);
+                continue;
+            }
+            if !flaw.is_empty() {
+                flaw.to = Some(at.offset);
+                flaws.push(flaw);
+            }
+            flaw = Flaw::starting_at(number, at.offset + record.location.record_len());
+        }
+
+        if !flaw.is_empty() {
+            flaws.push(flaw);
+        }
+        Ok(flaws)
+    }
+
+    /// Passes every record of one segment to `visit`, without verifying its payload.
+    fn read_headers(&self, number: u64, visit: &mut dyn FnMut(&Record)) -> io::Result<()> {
+        let segment = self.segment(number)?;
+        let mut scanner = Scanner::to_salvage(&segment)?;
+        while let Some(found) = scanner.next()? {
+            if let ScanItem::Record(record) = found {
+                visit(&record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes how to repair `flaw`, and lists it as a hole if it may have held acknowledged writes.
+    fn plan_repair(&mut self, flaw: &Flaw) {
+        let Flaw { segment, from, .. } = *flaw;
+        let name = segment_name(segment);
+        if let Some(to) = flaw.to {
+            self.holes
+                .push(format!("{name} is damaged from byte {from} to {to}"));
+            self.gaps.push((segment, from..to));
+            return;
+        }
+
+        // The active segment of a live copy has no end marker yet. That is a hole only if the log may have been synced further.
+        let offset = from.next_multiple_of(COMMIT_ALIGN);
+        let end = Position { segment, offset };
+        if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it) {
+            self.holes.push(format!("{name} breaks off at byte {from}"));
+        }
+        self.open_ends.push((segment, from));
     }
 
     /// Repairs the copy so that an engine can open it, and returns a message for each missing or damaged part.
@@ -271,7 +361,8 @@ fn write_facts(
     let len = usize::try_from(range.end - range.start).map_err(io::Error::other)?;
     let mut bytes = Vec::with_capacity(len);
     for (key, value) in facts.take(len / FACT_LEN) {
-        let (value, left) = (number(value), len - bytes.len());
+        let value = number(value);
+        let left = len - bytes.len();
         let entry = Entry::Fact { key, value };
         let record_len = if left < 2 * FACT_LEN { left } else { FACT_LEN };
         let mut fields = entry.encode_fields();

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod superseded;
+
 use super::*;
 use crate::disk::simulated::SimulatedDisk;
 use crate::testing::{self, PARTITIONS, key, row, write, write_rows};
@@ -17,14 +19,17 @@ fn now<T>(future: impl Future<Output = Result<T, EngineError>>) -> T {
     future.now_or_never().unwrap().unwrap()
 }
 
-fn open(disk: &SimulatedDisk) -> Result<Engine, EngineError> {
-    let options = EngineOptions {
+fn options() -> EngineOptions {
+    EngineOptions {
         segment_bytes: 24 << 10,
         reserve_bytes: 0,
         is_driven_by_caller: true,
         ..EngineOptions::default()
-    };
-    Engine::open(Arc::new(disk.clone()), options).map(|it| it.0)
+    }
+}
+
+fn open(disk: &SimulatedDisk) -> Result<Engine, EngineError> {
+    Engine::open(Arc::new(disk.clone()), options()).map(|it| it.0)
 }
 
 fn restore(disk: &SimulatedDisk, kind: CopyKind) -> io::Result<Vec<String>> {
