@@ -188,7 +188,8 @@ fn fits(
     candidates: &[Candidate],
     caps: Caps,
 ) -> bool {
-    let (mut in_zone, mut on_node) = (1, 1);
+    let mut in_zone = 1;
+    let mut on_node = 1;
     for (index, member) in row.iter().enumerate() {
         if Some(index) == slot {
             continue;

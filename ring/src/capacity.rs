@@ -62,13 +62,13 @@ pub fn with_members(
             unavailable += u64::from(serving < k.unwrap_or(majority(members.len())));
 
             if let Some(k) = k {
-                return of_contents(layout, members, (k, layout.failures_max()), state);
+                return of_contents(layout, members, k, layout.failures_max(), state);
             }
             let of_votes = |voters: &[Member]| {
                 let serving = at_least(voters, MemberState::Lacking, state);
                 Tolerance::of(layout, &serving, majority(voters.len()))
             };
-            of_contents(layout, members, (1, members.len() / 2), state)
+            of_contents(layout, members, 1, members.len() / 2, state)
                 .min(of_votes(members))
                 .min(of_votes(row.wanted()))
         });
@@ -96,7 +96,8 @@ pub fn free_bytes(layout: &Layout, room_of: impl Fn(&DiskEntry) -> Option<u64>) 
 fn of_contents(
     layout: &Layout,
     members: &[Member],
-    (needed, failures): (usize, usize),
+    needed: usize,
+    failures: usize,
     state: impl Fn(&Member) -> MemberState,
 ) -> Tolerance {
     let complete = at_least(members, MemberState::Complete, &state);

@@ -129,7 +129,7 @@ trait Step {
     fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
 
     /// Whether the change is refused if it leaves too few disks. Changes that only record a fact, such as a lost disk, are not.
-    fn is_wish(&self) -> bool;
+    fn needs_room(&self) -> bool;
 
     /// Whether the change puts back the previous weights.
     fn aborts(&self) -> bool;
@@ -157,7 +157,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
     if next == *layout {
         return Err(UNCHANGED.into());
     }
-    if change.is_wish() {
+    if change.needs_room() {
         check_room(layout, &next)?;
     }
 
@@ -188,7 +188,8 @@ fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     let mut sections_before = before.sections().take_while(|it| it.coding.is_none());
     for section in after.sections().take_while(|it| it.coding.is_none()) {
         let tables = &section.layout;
-        let (needed, left) = (usize::from(tables.replicas), tables.weighted_disks());
+        let needed = usize::from(tables.replicas);
+        let left = tables.weighted_disks();
         let is_no_worse = sections_before.next().is_some_and(|was| {
             left >= was.layout.weighted_disks() && tables.replicas <= was.layout.replicas
         });
@@ -215,7 +216,7 @@ impl Step for Never {
         match *self {}
     }
 
-    fn is_wish(&self) -> bool {
+    fn needs_room(&self) -> bool {
         match *self {}
     }
 
@@ -264,7 +265,7 @@ impl<Inner: Step> Step for Change<Inner> {
         Ok(())
     }
 
-    fn is_wish(&self) -> bool {
+    fn needs_room(&self) -> bool {
         match self {
             Self::SetWeight { .. }
             | Self::Drain(_)
@@ -282,7 +283,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::Resume
             | Self::Revoke(_)
             | Self::SetLevel(_) => false,
-            Self::Apply(changes) => changes.iter().any(Step::is_wish),
+            Self::Apply(changes) => changes.iter().any(Step::needs_room),
         }
     }
 
@@ -330,9 +331,9 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     let node = disk.node;
     // A replacement disk normally inherits the weight of a disk that is out. Once an operator sets a weight on this node by hand,
     // clear those weights so that no later disk inherits them.
-    let is_settled =
+    let is_out_on_node =
         |other: &&mut DiskEntry| other.node == node && other.standing == DiskStanding::Out;
-    for out in layout.disks.iter_mut().filter(is_settled) {
+    for out in layout.disks.iter_mut().filter(is_out_on_node) {
         out.capacity_bytes = 0;
         out.capacity_before_bytes = 0;
     }

@@ -74,19 +74,20 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
         return fail("the feature level cannot be lowered: stored data would become unreadable");
     }
 
-    let (was, was_before) = ControlSets::ids(base);
-    let (is, is_before) = ControlSets::ids(next);
-    let is_same = is == was && is_before == was_before;
-    let begins = was_before.is_empty() && is_before == was;
-    let ends = is == was && is_before.is_empty();
-    let turns_back = !was_before.is_empty() && is == was_before && is_before == was;
+    let (base_set, base_previous) = ControlSets::ids(base);
+    let (next_set, next_previous) = ControlSets::ids(next);
+    let is_same = next_set == base_set && next_previous == base_previous;
+    let begins = base_previous.is_empty() && next_previous == base_set;
+    let ends = next_set == base_set && next_previous.is_empty();
+    let turns_back =
+        !base_previous.is_empty() && next_set == base_previous && next_previous == base_set;
     if !(is_same || begins || ends || turns_back) {
         return fail(
             "the control set must change in two steps: first the old and new sets together, then the new set alone",
         );
     }
 
-    let epoch = if is == was {
+    let epoch = if next_set == base_set {
         base.control_epoch
     } else {
         Epoch(next.version)

@@ -421,7 +421,8 @@ impl Layout {
         };
         let has = |partition: u32, member: &Member| {
             let entry = self.disks.get(usize::from(member.disk));
-            let (disk, joined) = (entry.map(|entry| entry.id), member.joined);
+            let disk = entry.map(|entry| entry.id);
+            let joined = member.joined;
             disk.is_some_and(|disk| !has_lost(PartitionId(partition), Replica { disk, joined }))
         };
 

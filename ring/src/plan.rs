@@ -159,7 +159,8 @@ fn finish_moves(layout: &Layout, space: &mut Space) {
         let bytes = space.bytes_of(PartitionId(number));
         for member in row.holders() {
             let held = |members: &[Member]| {
-                bytes * u64::from(members.iter().any(|it| it.disk == member.disk))
+                let is_member = members.iter().any(|it| it.disk == member.disk);
+                if is_member { bytes } else { 0 }
             };
             let disk = layout.disks[usize::from(member.disk)].id;
             space.exchange(disk, held(row.wanted()), held(row.deciders()));
@@ -179,7 +180,8 @@ fn simulate(
     };
     let mut layout = after.clone();
     layout.is_balancing_paused = false;
-    let (mut loads, wanted) = (loads(before, &layout), shares(&layout));
+    let mut loads = loads(before, &layout);
+    let wanted = shares(&layout);
     // The partitions of a new storage class begin empty, where they belong.
     let created = layout.rows.iter().skip(before.rows.len());
     for member in created.flat_map(Row::wanted) {
@@ -371,14 +373,16 @@ fn standing_of_section(layout: &Layout) -> Standing {
     for (at, share) in shares(layout).into_iter().enumerate() {
         let load = u128::from(wide(loads[at]));
         // Compares load with all · weight / total, with both sides multiplied by total.
-        let (held, fair) = (load * total, all * u128::from(weights[at]));
+        let held = load * total;
+        let fair = all * u128::from(weights[at]);
         standing.off_weight = standing.off_weight.max(deviation(held, fair));
         let share = u128::from(wide(share));
         standing.off_share = standing.off_share.max(deviation(load, share));
     }
 
     for row in &layout.rows {
-        let (mut nodes, mut zones) = (BTreeSet::new(), BTreeSet::new());
+        let mut nodes = BTreeSet::new();
+        let mut zones = BTreeSet::new();
         let mut usable = 0_usize;
         for member in row.wanted() {
             let Some(disk) = layout.disks.get(usize::from(member.disk)) else {

@@ -71,7 +71,7 @@ const fn joins_empty(version: u64) -> Epoch {
 
 /// Returns the join epoch that tells a member to continue with the data on its disk, although its earlier replica lost its vote.
 /// No layout has this version, so it cannot be mistaken for an ordinary join.
-const fn joins_as_it_reads(version: u64) -> Epoch {
+const fn joins_with_own_data(version: u64) -> Epoch {
     Epoch(version - 1)
 }
 
@@ -232,7 +232,8 @@ pub fn recover(
 
     let version = first_version(era);
     let mut next = layout.clone();
-    (next.era, next.version) = (era, version);
+    next.era = era;
+    next.version = version;
     // Shrunken partitions regain their replicas by moves that do not count as repairs, so a pause would block them.
     next.is_balancing_paused = false;
     for node in &mut next.nodes {
@@ -252,14 +253,14 @@ pub fn recover(
     let mut fates = Vec::with_capacity(layout.rows.len());
     let mut empty = Vec::new();
     for (at, row) in next.rows.iter_mut().enumerate() {
-        let judged = judge(layout, loss, at, &row.members, version);
-        if let Some(members) = judged.1 {
+        let (fate, members) = judge(layout, loss, at, &row.members, version);
+        if let Some(members) = members {
             *row = Row {
                 epoch: Epoch(version),
                 members,
             };
         }
-        match judged.0 {
+        match fate {
             Fate::Empty => empty.push(at),
             // Forget the survivors' boot ids, so that each disk is accepted at its next start even if it is an old copy.
             Fate::Survivors(_) | Fate::Newcomers(_) | Fate::Fragments(_) => {
@@ -271,7 +272,7 @@ pub fn recover(
             }
             Fate::Untouched | Fate::TurnedBack => {}
         }
-        fates.push(judged.0);
+        fates.push(fate);
     }
     fill(&mut next, &empty)?;
 
@@ -346,7 +347,8 @@ fn judge(
     };
 
     let (old, new) = members.sets();
-    let (old_left, new_left) = (left(old), left(new));
+    let old_left = left(old);
+    let new_left = left(new);
     let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
     if layout.pool_of(partition).is_some() {
         if old_left.len() >= layout.sources_min(partition, old) {
@@ -381,7 +383,7 @@ fn judge(
             if !survivors.iter().any(|one| one.disk == member.disk) {
                 survivors.push(Member {
                     disk: member.disk,
-                    joined: joins_as_it_reads(version),
+                    joined: joins_with_own_data(version),
                 });
             }
         }
@@ -406,7 +408,7 @@ fn renewed(
     let renew = |member: &Member| {
         if old.iter().any(|it| it.disk == member.disk && has_ended(it)) {
             Member {
-                joined: joins_as_it_reads(version),
+                joined: joins_with_own_data(version),
                 ..*member
             }
         } else {

@@ -13,10 +13,12 @@ use serde::{Deserialize, Serialize};
 /// member.
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 
+const START_OF_2026_MS: u64 = 1_767_225_600_000;
+
 /// Returns the lowest era that a restore may begin: the number of minutes since the start of 2026. A backup does not know which
 /// eras were used after it was taken, so the clock supplies a higher one.
 pub fn earliest_era(now_ms: u64) -> Era {
-    let minutes = now_ms.saturating_sub(1_767_225_600_000) / 60_000;
+    let minutes = now_ms.saturating_sub(START_OF_2026_MS) / 60_000;
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
 }
 
@@ -54,7 +56,8 @@ pub fn restore(
         for member in members.iter_mut().filter(|it| is_left(it)) {
             member.joined = Epoch(next.version - 2);
         }
-        (row.epoch, row.members) = (Epoch(next.version), Members::Stable(members));
+        row.epoch = Epoch(next.version);
+        row.members = Members::Stable(members);
     }
     next.check()?;
     Ok(recovery)

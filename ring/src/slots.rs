@@ -56,7 +56,8 @@ impl Layout {
     /// The members of a coded partition; `None` if it is replicated, or does not exist.
     #[must_use]
     pub fn slots(&self, partition: PartitionId) -> Option<Slots> {
-        let (pool, row) = (self.pool_of(partition)?, self.row(partition)?);
+        let pool = self.pool_of(partition)?;
+        let row = self.row(partition)?;
         let set = |members| SlotSet::new(self, pool.code, members);
         Some(Slots {
             code: pool.code,

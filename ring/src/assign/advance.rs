@@ -36,12 +36,12 @@ pub struct Limits<'a> {
 
 /// Why a partition moves. Moves start in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
+enum Priority {
     /// A move under way gets another destination. It does not count against the limit again.
     Redirect,
     /// A lost member is replaced. The number is how many more members the partition could lose, so the most urgent sorts first.
     Repair(usize),
-    Wish,
+    Requested,
     Balance,
 }
 
@@ -63,7 +63,7 @@ pub fn advance_around(
     let wanted = desired_rows_under(layout, &stepper);
 
     // Collect the possible steps, and count the moves under way that use up the limit.
-    let mut steps: Vec<(Class, usize, Members)> = Vec::new();
+    let mut steps: Vec<(Priority, usize, Members)> = Vec::new();
     let mut under_way = 0;
     for (number, (row, wanted)) in layout.rows.iter().zip(&wanted).enumerate() {
         match &row.members {
@@ -74,20 +74,21 @@ pub fn advance_around(
                 let repaired = stepper.repaired(number, old, new, wanted);
                 let repaired = repaired.filter(|_| !stepper.is_retrying(number, old, new));
                 // A new member is lost, and no disk can replace it: the row stays as it is for now.
-                let is_stuck = (repaired.is_none() && stepper.is_coming_lost(number, old, new))
+                let is_stuck = (repaired.is_none() && stepper.has_lost_newcomer(number, old, new))
                     || obstacles.failed_moves.is_stuck(partition(number), row);
                 let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
-                under_way += usize::from(!is_stuck && !waits && stepper.takes_place(number));
-                steps.extend(repaired.map(|members| (Class::Redirect, number, members)));
+                under_way +=
+                    usize::from(!is_stuck && !waits && stepper.counts_against_limit(number));
+                steps.extend(repaired.map(|members| (Priority::Redirect, number, members)));
             }
             Members::Stable(members) => {
-                if let Some(step) = stepper.step(number, members, wanted) {
-                    steps.push((step.0, number, step.1));
+                if let Some((priority, next)) = stepper.step(number, members, wanted) {
+                    steps.push((priority, number, next));
                 }
             }
         }
     }
-    steps.sort_by_key(|(class, number, _)| (*class, *number));
+    steps.sort_by_key(|(priority, number, _)| (*priority, *number));
 
     // Start the most urgent steps, as far as the limit and the disks' space allow.
     let mut next = layout.clone();
@@ -95,9 +96,10 @@ pub fn advance_around(
     let mut moves = Vec::new();
     let mut places = limits.joint_max.saturating_sub(under_way);
     let mut room = stepper.room.clone();
-    for (class, number, members) in steps {
-        let takes_place = class != Class::Redirect && stepper.takes_place(number);
-        if takes_place && places == 0 {
+    for (priority, number, members) in steps {
+        let counts_against_limit =
+            priority != Priority::Redirect && stepper.counts_against_limit(number);
+        if counts_against_limit && places == 0 {
             continue;
         }
         let row = &layout.rows[number];
@@ -111,7 +113,7 @@ pub fn advance_around(
             continue;
         }
         added().for_each(|disk| room.commit(number, disk));
-        places -= usize::from(takes_place);
+        places -= usize::from(counts_against_limit);
         joined_moves(layout, number, &before, members_of(&members), &mut moves);
         next.rows[number] = at_epoch(next.version, members);
     }
@@ -264,7 +266,7 @@ impl<'a> Stepper<'a> {
 
     /// Whether a partition's move counts against [`Limits::joint_max`]. A move that stalled recently does not, because it may
     /// stall again and block others.
-    fn takes_place(&self, row: usize) -> bool {
+    fn counts_against_limit(&self, row: usize) -> bool {
         !self.obstacles.failed_moves.has_stalled(partition(row))
     }
 
@@ -306,7 +308,7 @@ impl<'a> Stepper<'a> {
         row >= standard && answering.count() < self.layout.sources_min(partition(row), members)
     }
 
-    fn is_coming_lost(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
+    fn has_lost_newcomer(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.is_gone(row, member))
     }
@@ -317,11 +319,11 @@ impl<'a> Stepper<'a> {
     }
 
     /// The next step for a row that is not moving.
-    fn step(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<(Class, Members)> {
+    fn step(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<(Priority, Members)> {
         if present.iter().any(|member| self.is_gone(row, member)) {
             let spare = self.spare(row, present)?;
             if let Some(members) = self.repaired(row, present, present, wanted) {
-                return Some((Class::Repair(spare), members));
+                return Some((Priority::Repair(spare), members));
             }
         }
 
@@ -340,15 +342,19 @@ impl<'a> Stepper<'a> {
             return None;
         }
 
-        let leaves_wished = present
+        let leaves_drained_disk = present
             .iter()
             .any(|member| !new.contains(member) && self.weight(member) == 0);
-        let is_wish = wanted.len() != present.len()
-            || leaves_wished
+        let is_requested = wanted.len() != present.len()
+            || leaves_drained_disk
             || self.closeness(&new) < self.closeness(present);
-        let class = if is_wish { Class::Wish } else { Class::Balance };
+        let priority = if is_requested {
+            Priority::Requested
+        } else {
+            Priority::Balance
+        };
         let old = present.to_vec();
-        Some((class, Members::Joint { old, new }))
+        Some((priority, Members::Joint { old, new }))
     }
 
     fn weight(&self, member: &Member) -> u64 {
@@ -538,7 +544,9 @@ impl<'a> Stepper<'a> {
             .enumerate()
             .flat_map(|(index, a)| places[index + 1..].iter().map(move |b| (a, b)));
         pairs
-            .map(|(a, b)| usize::from(a.1 == b.1) + 100 * usize::from(a.0 == b.0))
+            .map(|((node, zone), (other_node, other_zone))| {
+                usize::from(zone == other_zone) + 100 * usize::from(node == other_node)
+            })
             .sum()
     }
 }

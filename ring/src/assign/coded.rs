@@ -94,7 +94,8 @@ impl Caps {
     /// index, summed over all partitions.
     fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
         let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
-        let (mut low, mut high) = (1, total);
+        let mut low = 1;
+        let mut high = total;
         while low < high {
             let middle = high - (high - low) / 2;
             if self.holds(candidates, width, middle) {

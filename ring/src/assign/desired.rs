@@ -95,7 +95,7 @@ pub(super) struct Draft {
     /// For each member, whether this plan added it, so that it does not hold the partition yet.
     pub(super) is_fresh: Vec<bool>,
     /// Whether balancing must leave the existing members alone, because the row is moving or needs repair.
-    pub(super) is_settled: bool,
+    pub(super) skips_balancing: bool,
     /// Whether the row is already moving.
     is_moving: bool,
     /// How many members the row should have.
@@ -106,7 +106,7 @@ impl Draft {
     /// Whether the member at `slot` may move to another disk. A member that this plan added always may. Of the existing members,
     /// at most one per row may.
     pub(super) fn may_move(&self, slot: usize) -> bool {
-        self.is_fresh[slot] || !(self.is_settled || self.is_fresh.contains(&true))
+        self.is_fresh[slot] || !(self.skips_balancing || self.is_fresh.contains(&true))
     }
 }
 
@@ -161,7 +161,8 @@ impl Takers {
 
 impl<'a> Plan<'a> {
     fn new(section: &Section<'_>, restrictions: &'a dyn Restrictions) -> Self {
-        let (layout, first): (&Layout, _) = (&section.layout, section.first as usize);
+        let layout: &Layout = &section.layout;
+        let first = section.first as usize;
         let (candidates, caps) = constraints(section);
         let replicas = usize::from(layout.replicas).min(candidates.len());
         let mut candidate_of = vec![None; layout.disks.len()];
@@ -222,7 +223,7 @@ impl<'a> Plan<'a> {
                 members,
                 // A moving row keeps its destination, except for members that are gone. A row that needs repair is not balanced
                 // in the same step.
-                is_settled: row.is_joint() || gone > 0,
+                skips_balancing: row.is_joint() || gone > 0,
                 is_moving: row.is_joint(),
                 wanted: if row.is_joint() {
                     known_count + gone
@@ -298,7 +299,8 @@ impl<'a> Plan<'a> {
     /// Whether `disk` may join a row, and its free space rates exactly `fit`. It would replace the member at `slot`, or be added
     /// if `slot` is `None`.
     pub(super) fn suits(&self, row: usize, slot: Option<usize>, disk: usize, fit: Fit) -> bool {
-        let (members, index) = (&self.rows[row].members, self.candidates[disk].disk);
+        let members = &self.rows[row].members;
+        let index = self.candidates[disk].disk;
         fits(members, slot, disk, &self.candidates, self.caps)
             && self.restrictions.fit(self.first + row, index) == Some(fit)
     }

@@ -84,14 +84,14 @@ pub(crate) fn first_rows(section: &Section<'_>, count: u32, epoch: Epoch) -> Opt
 fn tables(topology: &Topology) -> (Vec<NodeEntry>, Vec<DiskEntry>) {
     let mut specs: Vec<_> = topology.nodes.iter().collect();
     specs.sort_by_key(|spec| spec.id);
-    let (mut nodes, mut disks) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut disks = Vec::new();
     for (index, spec) in specs.into_iter().enumerate() {
-        let (name, address, zone) = (&spec.name, &spec.address, &spec.zone);
         nodes.push(NodeEntry::new(
             spec.id,
-            name.clone(),
-            address.clone(),
-            zone.clone(),
+            spec.name.clone(),
+            spec.address.clone(),
+            spec.zone.clone(),
         ));
         // `Topology::check` bounds the number of nodes.
         let node = u16::try_from(index).unwrap_or(u16::MAX);
@@ -126,10 +126,12 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
 
     for set in (0..rounds).flat_map(|_| 0..sets) {
         let other_set = random.below(sets);
-        let (slot, other_slot) = (random.below(width), random.below(width));
+        let slot = random.below(width);
+        let other_slot = random.below(width);
         let pairs = (0..set_len).map(|at| (set * set_len + at, other_set * set_len + at));
         let may_swap = |(row, other): (usize, usize)| {
-            let (mine, theirs) = (&table[row], &table[other]);
+            let mine = &table[row];
+            let theirs = &table[other];
             fits(mine, Some(slot), theirs[other_slot], candidates, caps)
                 && fits(theirs, Some(other_slot), mine[slot], candidates, caps)
         };

@@ -114,7 +114,7 @@ impl MoveProgress {
             if is_active {
                 transfer.active_ms = now_ms;
             }
-            if !lacks_room(layout, obstacles, placement, row) {
+            if !lacks_room(layout, obstacles, id, disk, row) {
                 transfer.roomy_ms = now_ms;
             }
 
@@ -200,7 +200,13 @@ fn unfinished<'a>(
 }
 
 /// Whether a disk that is new to a row has no room for it.
-fn lacks_room(layout: &Layout, obstacles: &Obstacles, (id, disk): Placement, row: &Row) -> bool {
+fn lacks_room(
+    layout: &Layout,
+    obstacles: &Obstacles,
+    id: PartitionId,
+    disk: DiskId,
+    row: &Row,
+) -> bool {
     let mut added = added_disks(row.deciders(), row.wanted());
     let space = obstacles.space.of(disk);
     added.any(|it| disk_id(layout, it) == Some(disk))

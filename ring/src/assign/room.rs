@@ -96,7 +96,8 @@ impl<'a> Room<'a> {
 
     /// How well a disk suits a row; `None` if it cannot take it now.
     pub(super) fn fit(&self, row: usize, disk: u16) -> Option<Fit> {
-        let (id, at) = (partition(row), usize::from(disk));
+        let id = partition(row);
+        let at = usize::from(disk);
         let Obstacles {
             space,
             failed_moves,
@@ -125,7 +126,8 @@ impl<'a> Room<'a> {
 
     /// Sets room aside for a row on a disk.
     pub(super) fn commit(&mut self, row: usize, disk: u16) {
-        let (id, at) = (partition(row), usize::from(disk));
+        let id = partition(row);
+        let at = usize::from(disk);
         let bytes = self.obstacles.space.committed_bytes(id);
         self.spare_bytes[at] = self.spare_bytes[at].saturating_sub(bytes);
         if self.obstacles.may_use_reserve(self.layout, id) {

@@ -71,7 +71,8 @@ struct Survivors<'a> {
 impl Survivors<'_> {
     /// Whether an absent disk's data may be rebuilt elsewhere without an operator's decision.
     fn may_rebuild(&self, id: DiskId, settings: &LivenessSettings) -> bool {
-        let (disk, node) = (self.layout.disk(id), self.layout.node_of(id));
+        let disk = self.layout.disk(id);
+        let node = self.layout.node_of(id);
         disk.is_some_and(|(_, disk)| disk.standing == DiskStanding::In)
             && node.is_some_and(|node| node.standing == NodeStanding::In)
             && self.are_enough_in(settings.in_min_percent)
@@ -152,7 +153,8 @@ impl Survivors<'_> {
     }
 
     fn are_enough_in(&self, percent: u64) -> bool {
-        let (mut all, mut left) = (0_u64, 0_u64);
+        let mut all = 0_u64;
+        let mut left = 0_u64;
         for disk in self.layout.disks.iter().filter(|it| it.capacity_bytes > 0) {
             all += 1;
             left += u64::from(disk.standing == DiskStanding::In && self.serves(disk.id));
@@ -179,7 +181,9 @@ impl Survivors<'_> {
             node.id == own.id || (may_leave_node && (may_leave_zone || node.zone == own.zone))
         };
 
-        let (mut used_bytes, mut held, mut free_bytes) = (0_u128, 0_u128, 0_u128);
+        let mut used_bytes = 0_u128;
+        let mut held = 0_u128;
+        let mut free_bytes = 0_u128;
         for (disk, replicas) in self.layout.disks.iter().zip(replicas) {
             let Some(used) = self
                 .used_bytes

@@ -173,7 +173,8 @@ impl<'a> Brakes<'a> {
     }
 
     fn is_there_room(&self, node: usize) -> bool {
-        let (mut needed, mut free) = (0_u128, 0_u128);
+        let mut needed = 0_u128;
+        let mut free = 0_u128;
         for (disk, replicas) in self.layout.disks.iter().zip(&self.replicas) {
             let index = usize::from(disk.node);
             let used = self.used_bytes.get(&disk.id).copied().map(u128::from);

@@ -66,7 +66,9 @@ impl Reports {
 
         let mut zones_of_all = BTreeSet::new();
         let mut zones = BTreeSet::new();
-        let (mut hearing, mut missing, mut agreeing) = (0_usize, 0_usize, 0_usize);
+        let mut hearing = 0_usize;
+        let mut missing = 0_usize;
+        let mut agreeing = 0_usize;
         let mut agreed_ms = u64::MAX;
         for node in others {
             if node.standing != NodeStanding::Out {

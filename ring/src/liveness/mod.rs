@@ -222,9 +222,10 @@ impl Liveness {
         for node in &layout.nodes {
             let watched = self.watched.entry(node.id);
             let watched = watched.or_insert_with(|| Watched::new(now_ms));
-            if !core::mem::replace(&mut watched.is_known, true) && !is_first {
+            if !watched.is_known && !is_first {
                 watched.joined_ms = Some(now_ms);
             }
+            watched.is_known = true;
         }
 
         // Judge the nodes.

@@ -61,7 +61,8 @@ pub(crate) fn check_successor(base: &Layout, next: &Layout) -> Result<(), Layout
             .partition_ids()
             .filter_map(|at| base.row(at).zip(next.row(at)))
         {
-            let (old, new) = (row.deciders(), row.wanted());
+            let old = row.deciders();
+            let new = row.wanted();
             let kept = disk_ids(next, old);
             if kept != disk_ids(base, before.deciders()) && kept != disk_ids(base, before.wanted())
             {

@@ -66,7 +66,8 @@ pub(crate) fn set_code(
         .rposition(|pool| is_same(pool) && !layout.has_outgrown(pool))
     {
         let pool = &mut layout.pools[at];
-        (pool.zones, pool.state) = (zones, PoolState::Current);
+        pool.zones = zones;
+        pool.state = PoolState::Current;
         return Ok(());
     }
 

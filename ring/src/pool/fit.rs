@@ -81,7 +81,9 @@ pub(super) fn no_room(layout: &Layout, pool: &Pool) -> LayoutError {
 }
 
 fn reason(tables: &Layout, code: Code, required: Tolerance) -> String {
-    let (replicas, disks, width) = (tables.replicas, tables.weighted_disks(), code.width());
+    let replicas = tables.replicas;
+    let disks = tables.weighted_disks();
+    let width = code.width();
     if disks < width {
         return format!("needs {width} disks with a weight, but would have {disks}");
     }

@@ -311,7 +311,8 @@ impl<S> Proposer<S> {
         let Some(view) = self.view() else {
             return Step::Wait;
         };
-        let (is_settled, accepted) = (view.is_settled, view.accepted);
+        let is_settled = view.is_settled;
+        let accepted = view.accepted;
 
         if let Some(first) = self.first_accept {
             // The value's history may have forgotten our earlier Accept. If so, we cannot tell whether it was applied.
