@@ -11,6 +11,7 @@
 use crate::ballot::Ballot;
 use crate::hlc::{Clock, Timestamp};
 use crate::id::Incarnation;
+use crate::invariant;
 use crate::register::acceptor::Reason;
 
 /// Issues the ballots of one process, and never the same one twice.
@@ -54,14 +55,25 @@ impl Ballots {
         past: Ballot,
         random: impl FnOnce() -> [u8; 10],
     ) -> Ballot {
+        let last = self.clock.last();
         let own = Ballot {
             time: self.clock.tick(now_ms),
             incarnation: self.incarnation,
         };
+        invariant!(
+            own.time > last || last == Timestamp::MAX,
+            "the clock issued {own:?} after {last:?}"
+        );
         if own > past {
             return own;
         }
-        Ballot::asked_past(past, random())
+
+        let asked = Ballot::asked_past(past, random());
+        invariant!(
+            asked > past || past.time == Timestamp::MAX,
+            "the fresh ballot {asked:?} does not exceed {past:?}"
+        );
+        asked
     }
 
     /// Adjusts the clock after a failed attempt, and returns the `past` to pass to [`Ballots::fresh`] for the next one. Returns

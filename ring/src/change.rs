@@ -173,6 +173,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
 
     next.version = layout.version.saturating_add(1);
     next.check()?;
+    next.assert_epochs_follow(layout);
     Ok(next)
 }
 

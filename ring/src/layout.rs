@@ -5,6 +5,7 @@
 
 use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
+use crate::invariant;
 use crate::level::{Level, LevelTooLow};
 use crate::pool::{Pool, PoolState};
 use crate::quorum::{QuorumRule, Replica};
@@ -485,6 +486,33 @@ impl Layout {
                 })
             })
             .collect()
+    }
+
+    /// Asserts that every row that differs from its predecessor in `base` has this layout's version as its epoch. Replicas compare
+    /// only epochs, so they would otherwise serve a proposer that counts its majority among outdated members.
+    pub(crate) fn assert_epochs_follow(&self, base: &Self) {
+        // Compare disks by id, because removing a disk renumbers the others.
+        let identity = |layout: &Self, member: &Member| {
+            let disk = layout.disks.get(usize::from(member.disk));
+            (disk.map(|disk| disk.id), member.joined)
+        };
+        let are_same = |before: &[Member], after: &[Member]| {
+            let before = before.iter().map(|member| identity(base, member));
+            before.eq(after.iter().map(|member| identity(self, member)))
+        };
+        let follows = |before: &Row, after: &Row| {
+            let is_unchanged = before.epoch == after.epoch
+                && are_same(before.deciders(), after.deciders())
+                && are_same(before.wanted(), after.wanted());
+            is_unchanged || after.epoch == Epoch(self.version)
+        };
+
+        let mut rows = base.rows.iter().zip(&self.rows);
+        invariant!(
+            rows.all(|(before, after)| follows(before, after)),
+            "version {} changes a row without becoming its epoch",
+            self.version
+        );
     }
 
     /// Checks the invariants.

@@ -284,6 +284,7 @@ pub fn recover(
     }
 
     next.check()?;
+    next.assert_epochs_follow(layout);
     Ok(Recovery {
         layout: next,
         fates,

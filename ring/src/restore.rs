@@ -60,6 +60,7 @@ pub fn restore(
         row.members = Members::Stable(members);
     }
     next.check()?;
+    next.assert_epochs_follow(layout);
     Ok(recovery)
 }
 

@@ -117,6 +117,7 @@ pub fn advance_around(
         joined_moves(layout, number, &before, members_of(&members), &mut moves);
         next.rows[number] = at_epoch(next.version, members);
     }
+    next.assert_epochs_follow(layout);
     (next.rows != layout.rows).then_some((next, moves))
 }
 
@@ -141,7 +142,7 @@ pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> 
             next.rows[number] = at_epoch(next.version, Members::Stable(old.clone()));
         }
     }
-    next
+    next.inspect(|next| next.assert_epochs_follow(layout))
 }
 
 fn at_epoch(version: u64, members: Members) -> Row {

@@ -27,6 +27,7 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
             is_changed = true;
         }
     }
+    next.assert_epochs_follow(layout);
     is_changed.then_some(next)
 }
 
@@ -51,6 +52,7 @@ pub fn abort(layout: &Layout) -> Layout {
             row.epoch = Epoch(next.version);
         }
     }
+    next.assert_epochs_follow(layout);
     next
 }
 

@@ -3,6 +3,7 @@
 use super::place;
 use crate::ballot::Ballot;
 use crate::id::Era;
+use crate::invariant;
 use crate::layout::Layout;
 use alloc::boxed::Box;
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,7 @@ impl Acceptor {
         if newer.is_some() || ballot < self.promised || ballot.is_zero() {
             return Err(self.refusal(newer));
         }
-        self.promised = ballot;
+        self.promise(ballot);
 
         // A layout that was accepted in an older era is void, and its ballot must not outrank those of the new era.
         let era = chosen.map_or(known.0, |chosen| chosen.era.max(known.0));
@@ -102,10 +103,24 @@ impl Acceptor {
         if newer.is_some() || ballot < self.promised || ballot.is_zero() {
             return Err(self.refusal(newer));
         }
-        self.promised = ballot;
+        self.promise(ballot);
         self.accepted = ballot;
         self.value = Some(layout.clone());
         Ok(())
+    }
+
+    fn promise(&mut self, ballot: Ballot) {
+        invariant!(
+            self.accepted <= self.promised && self.promised <= ballot,
+            "promising {ballot:?} after promising {:?} and accepting {:?}",
+            self.promised,
+            self.accepted
+        );
+        invariant!(
+            self.accepted.is_zero() == self.value.is_none(),
+            "a layout and its ballot must be stored together"
+        );
+        self.promised = ballot;
     }
 
     fn refusal(&self, newer: Option<&Layout>) -> Refusal {

@@ -42,6 +42,7 @@ pub fn remove_empty(
             row.members = Members::Stable(Vec::new());
         }
     }
+    next.assert_epochs_follow(layout);
     Some(next)
 }
 

@@ -7,6 +7,7 @@
 use crate::ballot::Ballot;
 use crate::hlc::Timestamp;
 use crate::id::{Epoch, Generation};
+use crate::invariant;
 use serde::{Deserialize, Serialize};
 
 /// The ballots that a replica holds for one register.
@@ -18,6 +19,16 @@ pub struct Slot {
     pub accepted: Ballot,
     /// The highest ballot accepted and fsynced.
     pub durable: Ballot,
+}
+
+impl Slot {
+    /// Asserts that the caller has raised `promised` with every ballot that it accepted.
+    fn assert_ordered(&self) {
+        invariant!(
+            self.accepted <= self.promised,
+            "a register's ballots are out of order: {self:?}"
+        );
+    }
 }
 
 /// The limits that a replica applies to all registers of a partition and bucket, and the current time.
@@ -167,6 +178,7 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
     if claim.ballot <= slot.promised || claim.ballot <= slot.accepted {
         return Err(refusal(slot, guard, Reason::Promised));
     }
+    slot.assert_ordered();
     Ok(())
 }
 
@@ -201,6 +213,7 @@ pub fn accept(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<Accepting, Re
     if claim.ballot < slot.promised || claim.ballot <= slot.accepted {
         return Err(refusal(slot, guard, Reason::Promised));
     }
+    slot.assert_ordered();
     Ok(Accepting::Append)
 }
 

@@ -13,6 +13,7 @@
 //! - *exactly that ballot*: a value written between the check and the drop survives.
 
 use crate::ballot::Ballot;
+use crate::invariant;
 use crate::quorum::{QuorumRule, Replica};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -78,10 +79,16 @@ pub fn judge<K: Clone>(
         .map(|(_, row)| row.clone())
         .collect();
     match settled.iter().map(|(_, ballot)| *ballot).max() {
-        Some(floor) => Verdict::Collect {
-            floor,
-            rows: settled,
-        },
+        Some(floor) => {
+            invariant!(
+                settled.iter().all(|(_, ballot)| *ballot <= floor),
+                "a tombstone above the floor {floor:?} would be dropped"
+            );
+            Verdict::Collect {
+                floor,
+                rows: settled,
+            }
+        }
         None => Verdict::No,
     }
 }

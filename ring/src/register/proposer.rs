@@ -8,6 +8,7 @@
 //! never take effect.
 
 use crate::ballot::Ballot;
+use crate::invariant;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
 use crate::register::acceptor::{Reason, Refusal};
 use alloc::vec::Vec;
@@ -147,6 +148,13 @@ impl<S> Proposer<S> {
 
     /// Begins an attempt at a fresh ballot: send a Prepare to every member. Replies to earlier attempts must no longer be fed in.
     pub fn start(&mut self, ballot: Ballot) {
+        // Ballots may fall with a corrected clock, but only until the operation has sent its own value.
+        invariant!(
+            self.first_accept.is_none() || ballot >= self.ballot,
+            "after an Accept, the ballot fell from {:?} to {ballot:?}",
+            self.ballot
+        );
+
         self.ballot = ballot;
         self.phase = Phase::Preparing;
         self.tally = Tally::new(self.rule.clone());
@@ -313,6 +321,11 @@ impl<S> Proposer<S> {
         };
         let is_settled = view.is_settled;
         let accepted = view.accepted;
+        invariant!(
+            accepted < self.ballot,
+            "the attempt at {:?} builds on a value at {accepted:?}",
+            self.ballot
+        );
 
         if let Some(first) = self.first_accept {
             // The value's history may have forgotten our earlier Accept. If so, we cannot tell whether it was applied.
@@ -386,6 +399,13 @@ impl<S> Proposer<S> {
     }
 
     fn accept(&mut self, value: Value, outcome: Outcome) -> Step {
+        let has_promised = |replica| self.promises.iter().any(|(from, _)| *from == replica);
+        invariant!(
+            self.rule.holds(has_promised),
+            "an Accept at {:?} lacks the promises of a majority",
+            self.ballot
+        );
+
         self.phase = Phase::Accepting(value, outcome);
         self.tally = Tally::new(self.rule.clone());
         Step::SendAccept(value)

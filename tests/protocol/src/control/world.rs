@@ -84,6 +84,7 @@ struct World {
 /// Runs a seed.
 #[must_use]
 pub fn run(seed: u64, mutation: Option<ControlMutation>) -> ControlReport {
+    ringfort_ring::invariant::enable();
     let mut world = World::new(seed, mutation);
     for _ in 0..EVENTS {
         world.event();

@@ -433,7 +433,7 @@ impl Gateway {
     fn restamp(&mut self, world: &mut World, mut op: Active, value: Shared, is_fresh: bool) {
         op.epoch = self.epochs[world.partition_of(op.key)];
         let ballot = if is_fresh {
-            self.fresh_ballot(world, op.past)
+            self.fresh_ballot(world, op.past.max(op.proposer.ballot()))
         } else {
             op.proposer.ballot()
         };

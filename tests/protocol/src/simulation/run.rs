@@ -40,12 +40,14 @@ pub struct Report {
 /// Runs a seed.
 #[must_use]
 pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
+    ringfort_ring::invariant::enable();
     report(seed, Simulation::of_one_row(World::new(seed, mutation)))
 }
 
 /// Runs a seed of a whole cluster.
 #[must_use]
 pub fn run_cluster(seed: u64, mutation: Option<Mutation>) -> Report {
+    ringfort_ring::invariant::enable();
     let (world, cluster) = cluster::build(seed, mutation);
     report(seed, Simulation::of_cluster(world, cluster))
 }
@@ -53,6 +55,7 @@ pub fn run_cluster(seed: u64, mutation: Option<Mutation>) -> Report {
 /// Runs a seed with versions: of one row, or of a whole cluster.
 #[must_use]
 pub fn run_versions(seed: u64, mutation: Option<Mutation>) -> Report {
+    ringfort_ring::invariant::enable();
     if seed.is_multiple_of(4) {
         let (mut world, mut cluster) = cluster::build(seed, mutation);
         cluster.keep_rules();

@@ -42,6 +42,7 @@ pub struct Outcome {
 /// # Errors
 /// The promise that was broken, in a sentence.
 pub fn run(seed: u64) -> Result<Outcome, String> {
+    ringfort_ring::invariant::enable();
     let mut random = Random::new(seed);
     let mut model = events::draw_cluster(&mut random);
     let mut conductor = Conductor::new(&mut random);
