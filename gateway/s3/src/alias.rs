@@ -14,11 +14,11 @@ use sha2::{Digest as _, Sha256};
 /// The suffix of every snapshot alias. Bucket names must not end with it.
 pub(crate) const SUFFIX: &str = "-s3alias";
 const SEPARATOR: &str = "--";
-/// The longest label of a host name. Clients refuse longer bucket names.
+/// The maximum length of a DNS label (the text between two dots of a host name). Clients refuse longer bucket names.
 const LABEL_BYTES_MAX: usize = 63;
 const BEGINNING_BYTES_MAX: usize = 20;
-/// The number of hex digits in the digest of the bucket's name. It is large enough that nobody can find a second name with the
-/// same digest.
+/// The number of hex digits that a generated snapshot alias keeps from the hash of the bucket's name. There are enough that
+/// nobody can find a second bucket name with the same digits.
 const BUCKET_DIGITS: usize = 20;
 const SNAPSHOT_DIGITS: usize = 12;
 
@@ -30,9 +30,10 @@ pub enum Alias<'a> {
         bucket: BucketName,
         snapshot: &'a str,
     },
-    /// An alias that contains digests of the two names, because the names are too long for a host name.
+    /// An alias that contains hashes of the bucket's name and the snapshot's name. It is used if the full names are too long for
+    /// a host name.
     Generated {
-        /// What the bucket's name begins with.
+        /// The first characters of the bucket's name.
         beginning: &'a str,
         bucket_digest: &'a str,
         snapshot_digest: &'a str,
@@ -40,8 +41,9 @@ pub enum Alias<'a> {
 }
 
 impl<'a> Alias<'a> {
-    /// Returns the alias of a bucket's snapshot. It is `BUCKET--SNAPSHOT-s3alias` if that fits into a label of a host name, and a
-    /// shorter form with digests otherwise.
+    /// Returns the alias of a snapshot: the name under which clients read it like a bucket. The alias is
+    /// `BUCKET--SNAPSHOT-s3alias` if that fits into a DNS label (63 bytes). Otherwise it is a shorter name, built from hashes of
+    /// the two names.
     #[must_use]
     pub fn text_of(bucket: &BucketName, snapshot: &str) -> String {
         let plain = format!("{bucket}{SEPARATOR}{snapshot}{SUFFIX}");
@@ -60,8 +62,8 @@ impl<'a> Alias<'a> {
         )
     }
 
-    /// Parses an alias, or returns `None` if the text is not one. The plain form is accepted even if it is too long for a host
-    /// name, because some clients can send it.
+    /// Parses a snapshot alias, or returns `None` if the text is not one. `BUCKET--SNAPSHOT-s3alias` is accepted even if it is
+    /// too long for a host name, because some clients can send such long names.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let rest = text.strip_suffix(SUFFIX)?;

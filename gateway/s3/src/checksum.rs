@@ -1,4 +1,5 @@
-//! S3's object checksums: the algorithms, their headers, and how parts' checksums become an object's.
+//! S3's object checksums: the algorithms, their headers, and how an object's checksum is computed from the checksums of its
+//! parts.
 //!
 //! Rules from <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>. Request headers are handled
 //! in `checksum_headers`, and bodies in `payload`.
@@ -71,7 +72,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The header, or trailer, that carries a value.
+    /// Returns the name of the HTTP header or trailer that carries a checksum of this algorithm.
     #[must_use]
     pub const fn header_name(self) -> &'static str {
         match self {
@@ -88,7 +89,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The XML element that carries a value.
+    /// Returns the name of the XML element that carries a checksum of this algorithm.
     #[must_use]
     pub const fn element_name(self) -> &'static str {
         match self {
@@ -113,7 +114,7 @@ impl ChecksumAlgorithm {
             .find(|a| a.name().eq_ignore_ascii_case(name))
     }
 
-    /// The algorithm whose value this header or trailer carries.
+    /// Returns the algorithm for a header or trailer name such as `x-amz-checksum-crc32`, ignoring case.
     #[must_use]
     pub fn from_header_name(name: &str) -> Option<Self> {
         Self::ALL
@@ -134,7 +135,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Returns the checksum type of a multipart upload that chooses this algorithm but no type.
+    /// Returns the checksum type (composite or full-object) to use if a multipart upload selects this algorithm without giving a
+    /// type.
     #[must_use]
     pub const fn default_type(self) -> ChecksumType {
         match self {
@@ -143,8 +145,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Returns whether S3 allows this algorithm with `checksum_type`. A full-object checksum needs a CRC, because only CRCs can
-    /// be computed from those of the parts. CRC-64/NVME is never composite.
+    /// Returns whether S3 allows this algorithm with `checksum_type`. A full-object checksum needs a CRC, because only with a CRC
+    /// can the checksum of all bytes be computed from the checksums of the parts. CRC-64/NVME is never composite.
     #[must_use]
     pub const fn supports(self, checksum_type: ChecksumType) -> bool {
         match (self, checksum_type) {
@@ -154,7 +156,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Returns whether this algorithm was added after Ringfort's first release, which cannot read such checksums.
+    /// Returns whether this algorithm is newer than the first released version of Ringfort. That version cannot read checksums of
+    /// the newer algorithms.
     #[must_use]
     pub const fn is_newer(self) -> bool {
         !matches!(
@@ -183,7 +186,7 @@ pub enum ChecksumType {
 }
 
 impl ChecksumType {
-    /// The name in headers and documents.
+    /// Returns the name of this checksum type, as it appears in headers and XML.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -192,7 +195,7 @@ impl ChecksumType {
         }
     }
 
-    /// The type with this name.
+    /// Parses `COMPOSITE` or `FULL_OBJECT`, ignoring case.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Composite, Self::FullObject]
@@ -212,7 +215,7 @@ impl ChecksumValue {
     /// Parses a checksum from base64. Returns `None` if the text is not base64, or has the wrong length for the algorithm.
     #[must_use]
     pub fn parse(algorithm: ChecksumAlgorithm, text: &str) -> Option<Self> {
-        // The longest legal text has 88 characters: nothing longer is worth decoding.
+        // The longest checksum, SHA-512, has 88 characters in base64. Reject longer text without decoding it.
         if text.len() > 88 {
             return None;
         }

@@ -1,5 +1,5 @@
-//! What a request's headers say about checksums: `Content-MD5`, `x-amz-checksum-*`, `x-amz-trailer`,
-//! `x-amz-sdk-checksum-algorithm`, and a multipart upload's `x-amz-checksum-algorithm` and `-type`.
+//! Parses a request's checksum headers: `Content-MD5`, `x-amz-checksum-*`, `x-amz-trailer`, `x-amz-sdk-checksum-algorithm`, and a
+//! multipart upload's `x-amz-checksum-algorithm` and `-type`.
 //!
 //! Each of these headers is either honoured or refused, never ignored. The `payload` module compares the values with the body.
 
@@ -46,7 +46,7 @@ impl RequestChecksums {
         })
     }
 
-    /// The MD5 that `Content-MD5` names.
+    /// Returns the MD5 from the `Content-MD5` header, if the request has one.
     #[must_use]
     pub const fn content_md5(&self) -> Option<[u8; 16]> {
         self.content_md5
@@ -58,7 +58,7 @@ impl RequestChecksums {
         self.declared.as_ref()
     }
 
-    /// The algorithm whose value the trailer will carry.
+    /// Returns the algorithm of the checksum that the client will send in a trailer, after the body's data.
     #[must_use]
     pub const fn trailer(&self) -> Option<ChecksumAlgorithm> {
         self.trailer
@@ -73,7 +73,8 @@ impl RequestChecksums {
             .or(self.trailer)
     }
 
-    /// Whether the request has any integrity check for its body, as DeleteObjects and some configuration calls require.
+    /// Returns whether the request has `Content-MD5` or another checksum of its body. DeleteObjects and some operations on
+    /// settings require one.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.content_md5.is_some() || self.algorithm().is_some()
@@ -219,9 +220,8 @@ fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> 
 
 /// Checks `x-amz-sdk-checksum-algorithm` against `named`, the algorithm of the checksum that the request carries.
 ///
-/// SDKs send this header together with a checksum, so the header alone means that the checksum was lost. If the algorithms
-/// differ, S3's API model says `BadDigest`, but S3 itself returns `InvalidRequest`
-/// (<https://github.com/versity/versitygw/issues/1598>).
+/// SDKs send this header together with a checksum, so if there is no checksum, it was lost on the way. If the algorithms differ,
+/// S3's API model says `BadDigest`, but S3 itself returns `InvalidRequest` (<https://github.com/versity/versitygw/issues/1598>).
 fn check_sdk_algorithm(
     headers: &HeaderMap,
     named: Option<ChecksumAlgorithm>,

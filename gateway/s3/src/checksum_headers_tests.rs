@@ -1,4 +1,4 @@
-//! Which checksum headers are understood, and which are refused.
+//! Tests of which checksum headers are accepted, and which are refused.
 
 use super::*;
 use http::header::HeaderName;

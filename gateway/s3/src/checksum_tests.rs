@@ -1,4 +1,4 @@
-//! The values of each algorithm, and how parts' checksums are combined.
+//! Tests of each checksum algorithm, and of combining the checksums of parts.
 
 use super::*;
 use crate::error::ErrorCode;
@@ -10,7 +10,7 @@ fn checksum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> ChecksumValue {
     hasher.finish()
 }
 
-/// The published check values of each algorithm over `123456789`.
+/// Compares each algorithm's checksum of `123456789` with the published reference value.
 #[test]
 fn each_algorithm_gives_its_check_value() {
     for (algorithm, hex) in [

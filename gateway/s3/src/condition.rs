@@ -56,7 +56,7 @@ impl ReadCondition {
         )
     }
 
-    /// Parses the conditions that a copy places on its source: `x-amz-copy-source-if-*`.
+    /// Parses the conditions that CopyObject or UploadPartCopy places on its source object: `x-amz-copy-source-if-*`.
     #[must_use]
     pub fn parse_copy_source(headers: &HeaderMap) -> Self {
         Self::from_headers(
@@ -102,7 +102,8 @@ pub fn evaluate_read(
     now: SystemTime,
 ) -> ReadVerdict {
     let modified_unix_s = unix_s(last_modified);
-    // The object's own date never counts as future, even if the clock that set it is slightly ahead of this one.
+    // An `If-Modified-Since` date in the future is ignored below. But a client may send back the object's modification time,
+    // which comes from another clock that may be slightly ahead. So count everything up to that time as not in the future.
     let present_unix_s = unix_s(now).max(modified_unix_s);
 
     match (&condition.if_match, condition.if_unmodified_since_unix_s) {
@@ -139,7 +140,8 @@ pub fn if_range_matches(headers: &HeaderMap, etag: &ETag) -> bool {
     matches!(&wanted, ETagMatch::OneOf(tags) if tags.len() == 1) && wanted.matches_strongly(etag)
 }
 
-/// Evaluates the conditions on a copy's source. Where a read would return 304, a copy fails.
+/// Evaluates the `x-amz-copy-source-if-*` conditions against the source object of a copy request. They work like the conditions
+/// of a GET, except that "not modified" (304) is an error too.
 ///
 /// # Errors
 /// `PreconditionFailed` (412).
@@ -190,8 +192,9 @@ impl WriteCondition {
     /// Parses the condition of a write, such as PutObject, CopyObject, CompleteMultipartUpload or DeleteObject.
     ///
     /// # Errors
-    /// `NotImplemented` for `If-None-Match` with a tag, for both headers at once, for conditions by date, and for the conditions
-    /// that only directory buckets have: none is silently ignored.
+    /// `NotImplemented` for every unsupported condition, so that none is silently ignored. These are `If-None-Match` with a value
+    /// other than `*`, `If-Match` together with `If-None-Match`, conditions on dates, and the conditions of AWS's directory
+    /// buckets.
     pub fn parse(headers: &HeaderMap) -> Result<Self, S3Error> {
         for header in [
             &IF_MODIFIED_SINCE,
@@ -286,8 +289,10 @@ mod tests {
             .collect()
     }
 
-    /// Checks the verdict on a read of an object with the ETag `a`, which was modified `offset_s` + 0.5 seconds after `DATE`. The
-    /// read happens at that time or at `DATE`, whichever is later.
+    /// Asserts that a read with the header `lines` gets the verdict `expected`.
+    ///
+    /// The object has the ETag `a`, and was modified `offset_s` + 0.5 seconds after `DATE`. The current time is the modification
+    /// time or `DATE`, whichever is later.
     #[track_caller]
     fn check_read(lines: &[(&'static str, &str)], offset_s: i64, expected: ReadVerdict) {
         let modified = UNIX_EPOCH
@@ -368,7 +373,7 @@ mod tests {
         assert_eq!(judged(before, date - 1), ReadVerdict::Proceed);
         let same = ReadVerdict::NotModified("If-Modified-Since");
         assert_eq!(judged(before, date), same);
-        // The reader's clock is behind the writer's.
+        // The date is ahead of the reader's clock, but it is the object's own modification time, so it is not ignored.
         assert_eq!(judged(date, date - 1), same);
     }
 
@@ -419,7 +424,7 @@ mod tests {
             "\"a\", \"b\"",
             "",
             "garbage",
-            // Another object may have been written in that very second.
+            // A date never matches, because two different objects may have been written in the same second.
             DATE,
         ] {
             assert!(!counts(value), "{value}");

@@ -1,4 +1,4 @@
-//! Bucket and object settings that Ringfort does not have, and what S3 answers when they are unset.
+//! Bucket and object settings that Ringfort does not have, and what S3 returns when they are unset.
 //!
 //! Terraform, rclone and `mc` read all these settings before they do anything else. Ringfort truthfully reports each as unset.
 //! Removing a setting, or setting the value that it already has, works as it does on S3. Setting any other value fails with 501.
@@ -10,7 +10,8 @@ use super::switched_off::SwitchedOff;
 use super::xml::read_setting::is_same_setting;
 use super::xml::write::Document;
 
-/// The sub-resource of transfer acceleration. It is the only setting that can be off in two ways: unset, or `Suspended`.
+/// The query parameter for S3's transfer acceleration setting. Unlike the other unsupported settings, it can be off in two ways:
+/// never set, or set to `Suspended`.
 const ACCELERATE: &str = "accelerate";
 const SUSPENDED: &str = "<Status>Suspended</Status>";
 
@@ -25,7 +26,8 @@ pub struct Configuration {
     pub delete: Option<&'static str>,
     /// The error that S3 returns for deleting the setting while it is unset, or `None` if that succeeds.
     pub delete_refusal: Option<ErrorCode>,
-    /// The name of the S3 operation that writes the setting. `None` if every write would turn the feature on.
+    /// The name of the S3 operation that writes the setting. `None` if Ringfort refuses all writes, because any valid value would
+    /// enable the unsupported feature.
     pub put: Option<&'static str>,
     /// Whether the setting belongs to a bucket or to an object.
     pub of: SettingScope,
@@ -45,7 +47,8 @@ pub enum SettingScope {
 enum UnsetResponse {
     /// Respond with 200 and an XML document. The fields are its root element and its content.
     Document(&'static str, &'static str),
-    /// Respond with an empty list. If the query parameter `name` asks for a specific entry, fail with `code` instead.
+    /// Respond with an empty list. If the request asks for one entry of the list, fail with `code` instead. `name` is the query
+    /// parameter that selects an entry.
     List {
         root: &'static str,
         inner: &'static str,
@@ -61,7 +64,7 @@ impl Configuration {
         TABLE
     }
 
-    /// The setting with this name, if it can be read.
+    /// Looks up an unsupported setting by its query parameter, such as `logging`. Only settings that clients can read are found.
     #[must_use]
     pub fn find(of: SettingScope, sub_resource: &str) -> Option<&'static Self> {
         TABLE
@@ -69,7 +72,7 @@ impl Configuration {
             .find(|row| row.of == of && row.sub_resource == sub_resource)
     }
 
-    /// The document that describes the unset state.
+    /// Returns the XML response to a read of this unsupported setting. The response reports the setting as unset or disabled.
     ///
     /// # Errors
     /// S3's "not found" error if the query asks for a specific entry of a list.
@@ -98,11 +101,13 @@ impl Configuration {
         }
     }
 
-    /// Checks that a Put's document leaves the setting as it is. Returns `true` if it sets transfer acceleration to `Suspended`,
-    /// which the caller must record so that a Get can report it.
+    /// Checks a request to write this unsupported setting. The write is accepted only if `document` leaves the feature off.
+    ///
+    /// Returns `true` if the document sets transfer acceleration to `Suspended`. The caller must store that, so that later reads
+    /// report it.
     ///
     /// # Errors
-    /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
+    /// `NotImplemented` if the document sets any other value. `MalformedXML` if it is invalid.
     pub fn check_same(&self, document: &[u8]) -> Result<bool, S3Error> {
         match self.absence {
             UnsetResponse::Document(root, inner) if is_same_setting(document, root, inner)? => {
@@ -161,7 +166,7 @@ const fn document(
     row(sub_resource, operation, SettingScope::Bucket, absence)
 }
 
-/// Builds the table row for a setting that is a list of entries, each with an id.
+/// Builds the `Configuration` for an unsupported setting that consists of a list of entries, each with an id.
 const fn list(
     sub_resource: &'static str,
     operation: &'static str,

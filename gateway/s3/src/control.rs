@@ -1,9 +1,9 @@
-//! The operations of S3 Control on a bucket's tags
+//! Routes the operations on bucket tags that belong to S3 Control, AWS's separate management API
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_control_TagResource.html>). Terraform's AWS provider uses them.
 //!
-//! These operations use the same port and signature as S3. They are recognised by their path together with `x-amz-account-id`,
-//! which S3 requests do not send, so an object with the same path stays reachable. The `Host` is ignored, because SDKs put the
-//! account id where S3 expects the bucket.
+//! These operations use the same port and signature as S3. They are recognised by their path together with `x-amz-account-id`.
+//! Ordinary S3 requests do not send that header, so an object with the same path stays reachable. The `Host` is ignored, because
+//! SDKs put the account id where S3 expects the bucket.
 
 use super::error::{ErrorCode, S3Error};
 use super::names::{BucketName, decode_text};
@@ -16,7 +16,7 @@ use http::{HeaderMap, Method};
 pub const ACCOUNT_ID: &str = "x-amz-account-id";
 const PATH: &str = "/v20180820/";
 
-/// Whether the request is for S3 Control.
+/// Returns whether the request is for S3 Control, AWS's separate management API, rather than for S3 itself.
 #[must_use]
 pub fn is_control(raw_path: &str, headers: &HeaderMap) -> bool {
     raw_path.starts_with(PATH) && headers.contains_key(ACCOUNT_ID)

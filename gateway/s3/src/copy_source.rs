@@ -1,4 +1,4 @@
-//! `x-amz-copy-source`: which object a copy reads
+//! Parses `x-amz-copy-source`, which names the source object of CopyObject or UploadPartCopy
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>).
 //!
 //! The version id is split off before the rest is percent-decoded, so an encoded `?` belongs to the key. The header is parsed
@@ -11,10 +11,10 @@ use super::storage_class::STORAGE_CLASS;
 use http::HeaderMap;
 use ringfort_types::id::ObjectKey;
 
-/// The header's name.
+/// The header that names the source object of CopyObject or UploadPartCopy.
 pub const COPY_SOURCE: &str = "x-amz-copy-source";
 
-/// The object that a copy reads.
+/// The source object of a CopyObject or UploadPartCopy request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopySource {
     /// The source bucket. It may be an alias: a name under which a snapshot is read like a bucket.
@@ -41,7 +41,8 @@ impl CopySource {
             None => (value, None),
         };
 
-        // Any other raw `?` starts a query that S3 does not support here; treating it as part of the key would be a guess.
+        // `?versionId=` is the only query that S3 supports here, and it was split off above. Refuse any other unencoded `?`,
+        // rather than guess that it belongs to the key.
         if path.contains('?') {
             return Err(refuse("Invalid copy source query string"));
         }
@@ -68,8 +69,8 @@ impl CopySource {
         })
     }
 
-    /// Refuses a copy of an object onto itself that asks for no change. Naming a storage class counts as a change, even if the
-    /// object already has it: tools rewrite objects this way.
+    /// Refuses a request to copy an object onto itself, unless the request replaces the metadata, or sets a redirect or a storage
+    /// class. The object's current storage class is accepted too, because tools use such a request to rewrite an object.
     pub fn refuse_onto_itself(
         &self,
         bucket: &BucketName,
@@ -88,8 +89,10 @@ impl CopySource {
         Ok(())
     }
 
-    /// The source that the headers name; `None` if the request is not a copy. An empty or repeated header is refused, because a
-    /// copy mistaken for a plain PUT would empty the object.
+    /// Parses the `x-amz-copy-source` header, or returns `None` if it is absent.
+    ///
+    /// An empty or repeated header is refused rather than ignored. A copy request has no body, so treating it as a plain PUT
+    /// would replace the destination with an empty object.
     pub fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         let mut values = headers.get_all(COPY_SOURCE).iter();
         let Some(value) = values.next() else {

@@ -1,5 +1,5 @@
-//! Cross-origin resource sharing: which web pages may have a browser send requests to a bucket, and read the answers
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/cors.html>).
+//! Evaluates rules for cross-origin resource sharing (CORS). They tell a browser which web pages may send requests to a bucket
+//! and read the responses (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/cors.html>).
 //!
 //! An origin is allowed only if a rule matches it. A rule for all origins (`*`) never allows credentials.
 
@@ -12,14 +12,15 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 
-/// The rules of a bucket, as set by PutBucketCors. Stored in the bucket's record, so adding a field requires a new stored form.
+/// A bucket's CORS rules, as set by PutBucketCors. This type is serialised into the bucket's metadata, so adding a field changes
+/// the disk format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cors {
     /// The rules in the order of the document. The first that matches applies.
     pub rules: Vec<CorsRule>,
 }
 
-/// One rule.
+/// One CORS rule: the origins that it allows, and the methods and headers that they may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CorsRule {
     /// A human-readable name.
@@ -32,7 +33,7 @@ pub struct CorsRule {
     pub headers: Vec<String>,
     /// Response headers that a page may read.
     pub exposed: Vec<String>,
-    /// How long a browser may remember the answer to a preflight.
+    /// How many seconds a browser may cache the response to a preflight (the OPTIONS request by which it asks for permission).
     pub max_age_s: Option<u32>,
 }
 
@@ -45,8 +46,8 @@ pub struct CorsRequest {
     headers: Vec<String>,
 }
 
-/// The maximum number of headers that a preflight may ask for. No page needs more, and the limit bounds the cost of comparing
-/// each with every allowed header.
+/// The maximum number of names in a browser's `Access-Control-Request-Headers`. No web page needs more. The limit bounds the cost
+/// of comparing each name with every header that the CORS rules allow.
 const HEADERS_ASKED_MAX: usize = 100;
 
 impl CorsRequest {
@@ -73,7 +74,8 @@ impl CorsRequest {
         &self.origin
     }
 
-    /// Builds rules that allow this request's origin and method, and expose every response header in `answer`.
+    /// Builds a CORS rule that allows this request's origin and method, and exposes every response header in `answer`. It is used
+    /// if the bucket has no CORS rules, but the gateway's configuration allows the origin.
     #[must_use]
     pub fn own_rules(&self, answer: &HeaderMap) -> Cors {
         let rule = CorsRule {
@@ -108,10 +110,10 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 }
 
 impl Cors {
-    /// Checks a preflight, and writes the response headers if the request is allowed.
+    /// Checks a browser's preflight (OPTIONS) request against the rules. If a rule allows it, adds the CORS headers to `answer`.
     ///
     /// # Errors
-    /// `AccessForbidden`.
+    /// `AccessForbidden` if no rule allows the request.
     pub fn allow(&self, asked: &CorsRequest, answer: &mut HeaderMap) -> Result<(), S3Error> {
         let Some((rule, origin)) = self.find(asked) else {
             return Err(S3Error::new(ErrorCode::AccessForbidden)

@@ -16,8 +16,8 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// Detects a request's dialect from its `User-Agent`. That of `mc` and MinIO's SDKs starts with `MinIO (`, or `Minio (` in
-    /// older versions.
+    /// Detects from the `User-Agent` whether a client follows AWS's or MinIO's conventions. `mc` and MinIO's SDKs send a value
+    /// that starts with `MinIO (`, or with `Minio (` in older versions.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
         const START: &[u8] = b"MinIO (";

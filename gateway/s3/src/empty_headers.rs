@@ -14,7 +14,7 @@ const OPTIONAL: [&str; 5] = [
     "range",
 ];
 
-/// The request's headers without the empty ones; `None` if there is nothing to remove.
+/// Returns the request's headers without the optional headers whose value is empty. Returns `None` if there is nothing to remove.
 #[must_use]
 pub fn without_empty_headers(headers: &HeaderMap) -> Option<HeaderMap> {
     if !headers.values().any(|value| value.is_empty()) {
@@ -42,7 +42,7 @@ fn is_optional(name: &str) -> bool {
     match feature {
         "checksum-algorithm" | "checksum-mode" | "checksum-type" => true,
         "copy-source" | "copy-source-range" | "decoded-content-length" | "trailer" => false,
-        // An empty metadata value is still a value.
+        // Keep empty checksums, so that they are not silently skipped. Keep empty user metadata, because that is a valid value.
         _ => !feature.starts_with("checksum-") && !feature.starts_with("meta-"),
     }
 }

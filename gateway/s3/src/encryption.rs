@@ -39,13 +39,14 @@ const SOURCE_CUSTOMER: [&str; 3] = [
 /// The longest key id, as in AWS KMS.
 const KEY_ID_BYTES_MAX: usize = 2048;
 
-/// Selects the server-held key that encrypts an object's data key. The variants are stored by position, so do not reorder them.
+/// The kind of server-side encryption. An object is encrypted with a data key, and this selects the server's key that in turn
+/// encrypts the data key. The variants are serialised by their index, so do not reorder them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SseAlgorithm {
-    /// SSE-S3: the master key.
+    /// SSE-S3, which uses the cluster's master key.
     #[default]
     Aes256,
-    /// SSE-KMS: a named key.
+    /// SSE-KMS, in which the client can choose a key by name.
     Kms,
 }
 
@@ -192,7 +193,7 @@ impl CustomerKey {
         Self(Zeroizing::new(bytes))
     }
 
-    /// The secret.
+    /// Returns the secret bytes of the key.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -255,23 +256,23 @@ impl fmt::Debug for CustomerKey {
     }
 }
 
-/// The encryption that a request asks for. At most one of `managed` and `customer` is set. If neither is, a new object gets its
-/// bucket's default encryption.
+/// The encryption that a request asks for. At most one of `managed` (a key that the server holds) and `customer` (a key that the
+/// client sends) is set. If neither is, a new object gets its bucket's default encryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncryptionRequest {
     /// The SSE-S3 or SSE-KMS encryption for the object that the request writes.
     pub managed: Option<ManagedEncryption>,
     /// The SSE-C key of the object or upload that the request addresses.
     pub customer: Option<CustomerKey>,
-    /// The SSE-C key of a copy's source.
+    /// The client-supplied (SSE-C) key that decrypts the source object of a copy request.
     pub source: Option<CustomerKey>,
 }
 
 impl EncryptionRequest {
-    /// Reads the headers.
+    /// Parses a request's server-side encryption headers.
     ///
     /// # Errors
-    /// S3's error for headers that are invalid, incomplete, contradictory or out of place.
+    /// S3's error for headers that are invalid, incomplete, contradictory, or not allowed for `operation`.
     pub fn parse(operation: Operation, headers: &HeaderMap) -> Result<Self, S3Error> {
         if !headers
             .keys()
@@ -342,9 +343,10 @@ impl EncryptionRequest {
 pub struct BucketEncryption {
     /// The encryption for new objects whose request does not choose one.
     pub default: Option<ManagedEncryption>,
-    /// Whether SSE-KMS objects report an S3 Bucket Key, unless their request says otherwise.
+    /// The bucket's `BucketKeyEnabled` flag. New SSE-KMS objects report this value, unless the request that writes them sets its
+    /// own.
     pub bucket_key: bool,
-    /// Whether writes with SSE-C are refused; `None` if the document does not say.
+    /// Whether writes with a client-supplied key (SSE-C) are refused. `None` if PutBucketEncryption did not specify this.
     pub blocks_customer_keys: Option<bool>,
 }
 

@@ -1,7 +1,7 @@
-//! S3's errors: code, status, message, and the elements some codes carry.
+//! Defines S3's error responses, which have a code, an HTTP status, a message and sometimes extra XML elements.
 //!
-//! Only this file knows an error's wire format. Whatever a message, a resource or an extra element contains, the document is
-//! well-formed XML 1.0 and no client byte becomes markup.
+//! Only this file knows their wire format. All text is escaped, so the response is always well-formed XML 1.0, and a client
+//! cannot inject markup into it.
 
 use super::xml::escape;
 use http::HeaderName;
@@ -48,17 +48,17 @@ impl S3Error {
         }
     }
 
-    /// `InvalidRequest`, with its reason.
+    /// Returns an `InvalidRequest` error with this message.
     pub fn invalid_request(message: impl Into<Cow<'static, str>>) -> Self {
         Self::with_message(ErrorCode::InvalidRequest, message)
     }
 
-    /// `AccessDenied`, with its reason.
+    /// Returns an `AccessDenied` error with this message.
     pub fn access_denied(message: impl Into<Cow<'static, str>>) -> Self {
         Self::with_message(ErrorCode::AccessDenied, message)
     }
 
-    /// `SlowDown`, with its cause.
+    /// Returns a `SlowDown` error, which asks the client to retry. `cause` goes into the message.
     pub fn slow_down(cause: &str) -> Self {
         Self::with_message(ErrorCode::SlowDown, format!("Please try again: {cause}."))
     }
@@ -94,13 +94,13 @@ impl S3Error {
             .with_extra("ArgumentValue", value)
     }
 
-    /// The HTTP status of the answer.
+    /// The HTTP status of the response.
     #[must_use]
     pub const fn status(&self) -> u16 {
         self.code.status()
     }
 
-    /// Whether the answer may carry a body at all: a 304 must not (RFC 9110, 15.4.5).
+    /// Whether the response may carry a body at all: a 304 must not (RFC 9110, 15.4.5).
     #[must_use]
     pub const fn has_body(&self) -> bool {
         !matches!(self.code, ErrorCode::NotModified)

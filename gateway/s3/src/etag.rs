@@ -1,4 +1,4 @@
-//! Entity tags: how S3 makes them, quotes them, and reads them back in conditions.
+//! Computes and formats entity tags (ETags), and parses them from conditional headers such as `If-Match`.
 //!
 //! An ETag is the MD5 of the body, in hex. For a multipart object, it is the MD5 of the parts' MD5s, followed by `-` and the
 //! number of parts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). ETags are stored and compared without
@@ -18,7 +18,7 @@ impl ETag {
         Self(hex::encode(md5))
     }
 
-    /// The tag of an object assembled from parts with these MD5s, in order.
+    /// Computes the ETag of a multipart object from the MD5s of its parts, which must be in order.
     #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
         let md5 = Md5::digest(part_md5s.as_flattened());
@@ -43,7 +43,8 @@ impl ETag {
         ["\"", self.as_str(), "\""].concat()
     }
 
-    /// Decodes the ETag as an MD5. Returns `None` unless it is 32 hex digits, so also for the ETag of a multipart object.
+    /// Decodes the ETag as an MD5. Returns `None` unless it is exactly 32 hex digits. A multipart object's ETag gives `None`,
+    /// because it has a suffix such as `-3`.
     #[must_use]
     pub fn to_md5(&self) -> Option<[u8; 16]> {
         let mut md5 = [0; 16];
@@ -77,7 +78,8 @@ pub struct NamedTag {
 }
 
 impl ETagMatch {
-    /// Reads a header's value. A malformed list yields tags that match nothing, which is the safe interpretation for a condition.
+    /// Parses the value of `If-Match` or `If-None-Match`. This never fails: malformed text becomes ETags that match no object,
+    /// which is safer than dropping the condition.
     #[must_use]
     pub fn parse(value: &[u8]) -> Self {
         let text = String::from_utf8_lossy(value);
@@ -113,7 +115,8 @@ impl ETagMatch {
     }
 }
 
-/// The first tag of a non-empty list, and what follows it. A comma inside quotes belongs to the tag.
+/// Splits the first ETag off a non-empty, comma-separated list, and returns it with the rest of the list. A comma inside quotes
+/// is part of the ETag.
 fn next_tag(list: &str) -> (Option<NamedTag>, &str) {
     let (is_weak, list) = match list.strip_prefix("W/") {
         Some(rest) => (true, rest),

@@ -5,7 +5,7 @@ pub use crate::dialect::Dialect;
 use ringfort_types::event::{Cause, Event, EventKind};
 use serde::{Deserialize, Serialize};
 
-/// The names that [`event_name`] returns.
+/// The names of all events that Ringfort sends. [`event_name`] returns one of these.
 const SENT: [&str; 17] = [
     "s3:ObjectCreated:Put",
     "s3:ObjectCreated:Post",
@@ -69,7 +69,8 @@ pub fn event_name(event: &Event) -> &'static str {
     name_of(event.kind, event.source.cause)
 }
 
-/// The names of an event in a dialect, the preferred one first. MinIO's dialect also knows AWS's names.
+/// Returns the names that the event `aws_name` has in `dialect`, with the preferred name first. AWS's name is valid in both
+/// dialects. In MinIO's dialect, MinIO's own name for the event comes before it, if there is one.
 pub(crate) fn names_in(
     dialect: Dialect,
     aws_name: &'static str,
@@ -139,7 +140,7 @@ impl EventPattern {
         names.any(|name| self.matches(name))
     }
 
-    /// Returns whether both patterns match some event that Ringfort sends.
+    /// Returns whether Ringfort sends any event that matches both patterns.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         SENT.iter()

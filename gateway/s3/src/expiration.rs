@@ -1,4 +1,4 @@
-//! The values of the headers that say when a lifecycle rule applies.
+//! Formats the response headers, such as `x-amz-expiration`, that tell a client when a lifecycle rule will take effect.
 
 use crate::lifecycle::ScheduledExpiry;
 use crate::time::http_date;
@@ -13,8 +13,8 @@ pub fn expiration_text(expiry: ScheduledExpiry<'_>) -> String {
     )
 }
 
-/// Returns the rule's id for use in a header. Only quotes and characters that a header cannot hold are percent-encoded. As in S3,
-/// spaces are not.
+/// Returns the rule's id for use in a header. Only quotes and characters that a header cannot hold are percent-encoded. Spaces
+/// stay as they are, as in S3.
 pub fn rule_id_text(expiry: ScheduledExpiry<'_>) -> String {
     const QUOTES: AsciiSet = CONTROLS.add(b'"');
     utf8_percent_encode(&expiry.rule.id, &QUOTES).to_string()

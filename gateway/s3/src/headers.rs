@@ -44,7 +44,7 @@ pub struct ObjectHeaders {
 }
 
 impl ObjectHeaders {
-    /// Collects the headers to store from a PutObject, a CreateMultipartUpload, or a copy that replaces the metadata.
+    /// Collects the headers to store from a PutObject, a CreateMultipartUpload, or a CopyObject that replaces the metadata.
     pub fn from_request(headers: &HeaderMap) -> Result<Self, S3Error> {
         let standard = standard_headers(headers).into_iter();
         Ok(Self {
@@ -53,8 +53,8 @@ impl ObjectHeaders {
         })
     }
 
-    /// Turns the headers of a source object into those of its copy. The website redirect is not copied, but `request` may set a
-    /// new one.
+    /// Converts the stored headers of CopyObject's source into the headers for the new object. The source's website redirect is
+    /// dropped, but `request` may set a new one.
     #[must_use]
     pub fn copied(mut self, request: &HeaderMap) -> Self {
         self.headers.retain(|(name, _)| name != REDIRECT);
@@ -153,12 +153,12 @@ fn text_of(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
 }
 
-/// What a copy does with the source's metadata.
+/// Whether CopyObject takes the new object's metadata from the source object or from the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataDirective {
     /// Use the source's headers and metadata, and ignore the request's.
     Copy,
-    /// Use the request's, and ignore the source's.
+    /// Use the headers and metadata in the request, and ignore those of the source object.
     Replace,
 }
 
@@ -168,7 +168,7 @@ impl MetadataDirective {
         Ok(Self::named(headers)?.unwrap_or(Self::Copy))
     }
 
-    /// S3's name.
+    /// Returns the value as it appears in `x-amz-metadata-directive`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -177,7 +177,7 @@ impl MetadataDirective {
         }
     }
 
-    /// The directive that the request names, if any.
+    /// Parses `x-amz-metadata-directive`, or returns `None` if the header is absent.
     pub(super) fn named(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         match joined(headers, "x-amz-metadata-directive").as_deref() {
             None => Ok(None),
@@ -200,7 +200,8 @@ pub struct ResponseOverrides {
 }
 
 impl ResponseOverrides {
-    /// Parses the overrides. Refuses control characters, because they could end the header line.
+    /// Parses the `response-*` query parameters, which override response headers. Refuses control characters in their values,
+    /// because a line break could inject another header.
     pub fn from_query(query: &Query) -> Result<Self, S3Error> {
         if !query.iter().any(|(name, _)| name.starts_with("response-")) {
             return Ok(Self::default());
@@ -219,7 +220,8 @@ impl ResponseOverrides {
         Ok(Self { overrides })
     }
 
-    /// Refuses overrides in an anonymous request. Otherwise anyone could have somebody else's public object served as a web page.
+    /// Refuses `response-*` parameters in an anonymous request. Otherwise anyone could override the `Content-Type` of somebody
+    /// else's public object, and have it served as a web page.
     pub fn refuse_if_anonymous(&self, is_anonymous: bool) -> Result<(), S3Error> {
         if is_anonymous && !self.overrides.is_empty() {
             return Err(S3Error::invalid_request(

@@ -12,11 +12,12 @@ use http::HeaderMap;
 use http::header::{CONTENT_LENGTH, HOST};
 use std::net::Ipv4Addr;
 
-/// Returns the part of `host` before the longest matching base domain, which is the bucket's name. Returns `None` for a
-/// path-style request.
+/// Extracts the bucket's name from `host`: with the base domain `s3.example.com`, `photos.s3.example.com` gives `photos`. The
+/// longest matching base domain is used. Returns `None` if the host names no bucket, so that the bucket must be in the path.
 pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String> {
     let name = name_of(host)?;
-    // A Host that is itself a base domain is path style, even if a shorter base domain would make it a bucket.
+    // A host that equals a base domain names no bucket. For example, if both `example.com` and `s3.example.com` are base domains,
+    // the host `s3.example.com` does not mean the bucket `s3`.
     if is_base_domain(&name, base_domains) {
         return None;
     }
@@ -31,7 +32,8 @@ pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String
         .min_by_key(String::len)
 }
 
-/// A `Host` that matches no base domain, but whose first label the client may have meant as a bucket.
+/// A `Host` such as `photos.example.com` that is under none of the gateway's configured base domains. The gateway then takes the
+/// bucket from the path, although the client may have meant the bucket `photos`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownHost {
     /// The host's first label: `photos` in `photos.example.com`.
@@ -70,8 +72,8 @@ impl UnknownHost {
         )
     }
 
-    /// Appends the advice to an error about the bucket. The path's first segment was taken as the bucket, but the client may have
-    /// meant it as part of the key.
+    /// Appends advice about `--base-domain` to an error about the bucket. The gateway did not recognise the host, so it took the
+    /// path's first segment as the bucket. The client may have meant that segment as part of the key.
     #[must_use]
     pub fn explain(&self, error: S3Error) -> S3Error {
         S3Error {
@@ -80,8 +82,8 @@ impl UnknownHost {
         }
     }
 
-    /// Returns `error`, or else `InvalidRequest`, with the advice as its message. This is for requests that only make sense if
-    /// the host contains the bucket.
+    /// Builds the error for a request that makes sense only if this unrecognised host contains the bucket's name. The message is
+    /// advice about `--base-domain`. The code comes from `error`, and defaults to `InvalidRequest`.
     pub(super) fn refuse(&self, error: Option<S3Error>) -> S3Error {
         let error = error.unwrap_or_else(|| ErrorCode::InvalidRequest.into());
         S3Error {
@@ -93,7 +95,8 @@ impl UnknownHost {
 
 /// Builds the URL of `path` on the host that the client addressed. `is_secure` says whether the connection uses TLS.
 ///
-/// `X-Forwarded-Proto` is believed whoever sent it. Only the client sees the URL, so a false value deceives nobody else.
+/// `X-Forwarded-Proto` is honoured even if it does not come from a trusted proxy. Only the client sees the URL, so a false value
+/// deceives nobody else.
 #[must_use]
 pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -131,7 +134,8 @@ pub fn website_bucket(host: &str, domains: &[String]) -> Result<BucketName, S3Er
     BucketName::parse(&label.unwrap_or_default())
 }
 
-/// Whether a ListBuckets request has parameters that only an object listing takes.
+/// Returns whether a request that looks like ListBuckets has parameters of ListObjects. That suggests that the client put a
+/// bucket into a host name that the gateway does not recognise.
 pub(super) fn lists_objects(query: &Query) -> bool {
     let names = [
         "delimiter",
@@ -143,7 +147,8 @@ pub(super) fn lists_objects(query: &Query) -> bool {
     names.iter().any(|name| query.has(name))
 }
 
-/// Whether a CreateBucket request has headers that only an object upload takes.
+/// Returns whether a request that looks like CreateBucket has headers of an object upload. That suggests that the client put the
+/// bucket into a host name that the gateway does not recognise, so that the key was mistaken for a bucket.
 pub(super) fn is_upload(headers: &HeaderMap) -> bool {
     let has_document = headers
         .get(CONTENT_LENGTH)

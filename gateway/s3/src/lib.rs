@@ -1,4 +1,4 @@
-//! S3's protocol as pure functions: no IO, no clock, no cluster.
+//! Parses S3 requests and writes S3 responses. This crate does no IO, reads no clock, and does not talk to the cluster.
 
 pub mod access_list;
 pub mod alias;

@@ -10,7 +10,7 @@ use std::time::Duration;
 const PING_S: u64 = 10;
 const PING_S_MAX: u64 = 3_600;
 
-/// Which events a listener wants.
+/// The parameters of MinIO's ListenBucketNotification, which streams a bucket's events to a client such as `mc watch`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
     patterns: Vec<EventPattern>,
@@ -18,13 +18,13 @@ pub struct Listen {
     suffix: String,
     /// How long the response may be idle before the gateway sends `filler`.
     pub ping: Duration,
-    /// The keep-alive text. A client that asks for pings gets a JSON line without records. Other clients would not skip such a
-    /// line, so they get a space.
+    /// The text that is sent to keep an idle connection alive. If the request has the `ping` parameter, this is the line
+    /// `{"Records":null}`. Other clients would not skip that line, so they get a space.
     pub filler: &'static str,
 }
 
 impl Listen {
-    /// Reads the query.
+    /// Parses the query of a ListenBucketNotification request.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -62,7 +62,8 @@ impl Listen {
     /// Whether the listener wants this event.
     #[must_use]
     pub fn selects(&self, KeyEvent { key, event }: &KeyEvent) -> bool {
-        // The request was authorized like a listing of this prefix, so the prefix must match literally, without wildcards.
+        // Match the prefix literally. The client was only checked for permission to list this prefix, so a wildcard in it could
+        // reveal other keys.
         key.as_str().starts_with(&self.prefix)
             && passes_wildcards("", &self.suffix, key.as_str())
             && self.patterns.iter().any(|it| it.matches(event_name(event)))

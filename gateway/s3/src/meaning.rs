@@ -1,4 +1,5 @@
-//! Determines a request's operation and its effective headers. This module does no IO, and does not authenticate.
+//! Determines a request's operation and normalises its headers: headers sent in the query are added, and empty optional headers
+//! are removed. This module does no IO, and does not authenticate.
 
 use super::empty_headers::without_empty_headers;
 use super::error::S3Error;
@@ -15,16 +16,17 @@ use http::request::Parts;
 pub struct ParsedRequest {
     /// The operation, with its bucket, key and query.
     pub routed: RoutedRequest,
-    /// The effective headers: headers in the query string are added, and empty optional headers are removed. `None` if that
-    /// changes nothing.
+    /// The effective headers: headers in the query string are added, and empty optional headers are removed. `None` means that
+    /// the request's own headers can be used as they are.
     pub headers: Option<HeaderMap>,
 }
 
 impl ParsedRequest {
-    /// Reads a request.
+    /// Determines a request's operation, and normalises its headers.
     ///
     /// # Errors
-    /// S3's error for a meaningless or ambiguous request. It must not be revealed before the signature is checked.
+    /// S3's error for an invalid or ambiguous request. The caller must check the signature before it sends this error to the
+    /// client.
     pub fn of(parts: &Parts, base_domains: &[String]) -> Result<Self, S3Error> {
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         let merged = with_query_headers(&parts.headers, &query)?;

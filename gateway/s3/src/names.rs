@@ -15,7 +15,7 @@ use std::fmt;
 /// - no two adjacent periods, not formed as an IPv4 address;
 /// - not the suffix `-s3alias`, which is kept for [aliases](Alias). Only [`BucketName::parse_addressed`] admits those.
 ///
-/// Other stores allow the remaining names that AWS [reserves](Self::is_reserved_by_aws), so a bucket can have one.
+/// AWS [reserves](Self::is_reserved_by_aws) further prefixes and suffixes. This type accepts those, because other stores do.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(String);
 
@@ -182,7 +182,7 @@ pub fn object_key(text: String) -> Result<ObjectKey, S3Error> {
     })
 }
 
-/// `InvalidArgument` for a `versionId`.
+/// Returns the `InvalidArgument` error for an invalid `versionId` parameter.
 pub(super) fn invalid_id(message: &'static str, id: &str) -> S3Error {
     S3Error::invalid_argument(message, "versionId", id)
 }
@@ -190,7 +190,7 @@ pub(super) fn invalid_id(message: &'static str, id: &str) -> S3Error {
 /// A version id as clients see it, for example in the `versionId` parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VersionId {
-    /// `null`: the version of an object that was put while versions were not enabled.
+    /// `null`: the version of an object that was written while versioning was off or suspended.
     Null,
     /// Any other id. It may be any 1 to 1,024 visible ASCII characters, because imported versions keep the ids that other stores
     /// gave them.

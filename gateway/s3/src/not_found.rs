@@ -44,8 +44,10 @@ pub fn found_marker(
     with_marker_headers(refused, marker)
 }
 
-/// Returns the operation's HTTP method if it addresses something that delete markers lack, such as tags. GetObjectAcl is left
-/// out, because S3 treats it as a read of the object itself.
+/// Returns the HTTP method of an operation on an object's tags, retention, legal hold or ACL, and `None` for other operations. A
+/// delete marker has none of these, so the operation fails on it with a `MethodNotAllowed` error that names the method.
+///
+/// GetObjectAcl gives `None`, because S3 treats it as a read of the object itself.
 const fn sub_resource_method(operation: Operation) -> Option<&'static str> {
     match operation {
         Operation::GetObjectTagging

@@ -8,20 +8,22 @@ use ringfort_types::event::KeyEvent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The first segment in the name of a change-feed subscription that delivers notifications, as in `notify/TARGET`.
+/// The first segment of subscription names such as `notify/TARGET`. Each notification target has such a subscription to the
+/// bucket's change feed (its log of changes).
 pub const SUBSCRIPTION_KIND: &str = "notify";
 
-/// All notification rules of a bucket. This struct is stored in the bucket's record, so adding a field changes the disk format,
-/// and needs a new extension of that record.
+/// A bucket's event notification rules. This type is serialised into the bucket's metadata, so adding a field changes the disk
+/// format, and needs a new tagged entry (extension) in that metadata.
 ///
-/// Two rules for the same target can match the same event only if both use MinIO-style ARNs, or are evaluated in MinIO's dialect.
+/// Under AWS's conventions, two rules for the same target never match the same event. They can if both have MinIO-style ARNs, or
+/// if they are evaluated with MinIO's event names and wildcards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notifications {
     /// The rules, in the order in which they were set.
     pub rules: Vec<NotificationRule>,
 }
 
-/// Sends some events to one target.
+/// A rule that selects events by type and by object key, and sends them to one notification target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationRule {
     /// The rule's id, which is unique in the bucket. Events carry it as their `configurationId`.
@@ -36,7 +38,8 @@ pub struct NotificationRule {
     pub filters: Vec<(String, String)>,
 }
 
-/// The XML elements for AWS's three kinds of notification targets. The variants are stored by position, so do not reorder them.
+/// The XML elements for AWS's three kinds of notification targets. The variants are serialised by their index, so do not reorder
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RuleForm {
     /// `TopicConfiguration`.
@@ -54,8 +57,8 @@ impl Notifications {
         self.rules.iter().map(NotificationRule::target).collect()
     }
 
-    /// Returns the names of the change-feed subscriptions that these rules need. All rules for a target share one subscription,
-    /// which keeps each key's events in order.
+    /// Returns the names of the subscriptions that these rules need. A subscription reads the bucket's change feed (its log of
+    /// changes). All rules for a target share one, so that the target gets each key's events in order.
     pub fn subscriptions(&self) -> impl Iterator<Item = String> {
         self.targets().into_iter().map(subscription_name)
     }
@@ -68,7 +71,8 @@ impl NotificationRule {
         target_name(&self.arn).unwrap_or_default()
     }
 
-    /// Returns the dialect, AWS or MinIO, of the rule's ARN. The target's settings may override it.
+    /// Returns whether the rule follows AWS's or MinIO's conventions, judging by its ARN. If the target is configured with a
+    /// fixed message format, that format takes precedence.
     #[must_use]
     pub fn dialect(&self) -> Dialect {
         match self.arn.starts_with("arn:minio:") {
@@ -77,8 +81,8 @@ impl NotificationRule {
         }
     }
 
-    /// Returns the event's name if the rule matches the event. An event can have two names in MinIO's dialect, and this is the
-    /// one that matched.
+    /// Returns the event's name if this rule matches the event, and `None` otherwise. In MinIO's dialect, some events have both a
+    /// MinIO name and an AWS name. The result is the name that the rule matched.
     #[must_use]
     pub fn select(&self, event: &KeyEvent, dialect: Dialect) -> Option<&'static str> {
         self.select_by(event_name(&event.event), event.key.as_str(), dialect)
@@ -162,7 +166,7 @@ pub(crate) fn passes_wildcards(prefix: &str, suffix: &str, key: &str) -> bool {
     matches_wildcards(&format!("{prefix}*{suffix}"), key)
 }
 
-/// Returns the name of the change-feed subscription that delivers a bucket's events to `target`.
+/// Returns the name under which the notification target `target` subscribes to a bucket's change feed (its log of changes).
 #[must_use]
 pub fn subscription_name(target: &str) -> String {
     format!("{SUBSCRIPTION_KIND}/{target}")
@@ -174,7 +178,7 @@ pub fn target_arn(name: &str) -> String {
     format!("arn:aws:sqs:::{name}")
 }
 
-/// The target that an ARN names. Its region and account do not matter.
+/// Extracts the name of a notification target from an ARN. The ARN's region and account are ignored.
 #[must_use]
 pub fn target_name(arn: &str) -> Option<&str> {
     let parts: Vec<&str> = arn.splitn(8, ':').collect();
@@ -189,8 +193,8 @@ pub fn target_name(arn: &str) -> Option<&str> {
         .then_some(name)
 }
 
-/// The maximum length of the target name in an ARN. Every real name is shorter, and this length still fits into a subscription's
-/// name.
+/// The maximum length of a notification target's name in an ARN. No real target has a name this long. The limit ensures that
+/// `notify/TARGET` is short enough to be the name of a subscription.
 const TARGET_NAME_BYTES_MAX: usize = 128;
 
 #[cfg(test)]

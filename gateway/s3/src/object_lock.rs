@@ -17,7 +17,7 @@ pub const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-le
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The mode with this name.
+/// Parses a retention mode: `GOVERNANCE` or `COMPLIANCE`.
 #[must_use]
 pub fn parse_mode(name: &str) -> Option<Mode> {
     match name {
@@ -46,7 +46,7 @@ pub fn parse_hold(status: &str) -> Option<bool> {
     }
 }
 
-/// The status of a legal hold.
+/// Formats the status of a legal hold as `ON` or `OFF`.
 #[must_use]
 pub const fn hold_name(is_on: bool) -> &'static str {
     if is_on { "ON" } else { "OFF" }
@@ -71,7 +71,7 @@ pub fn is_on(headers: &HeaderMap, name: &'static str) -> Result<bool, S3Error> {
     }
 }
 
-/// The lock that a request gives the new object.
+/// Parses the retention and the legal hold for a new object from the `x-amz-object-lock-*` headers.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -148,7 +148,7 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     }
 }
 
-/// Computes the retention that a bucket's default gives to a version created at `made_ms`.
+/// Applies a bucket's default retention period to a version created at `made_ms`, and returns the version's retention.
 #[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {
@@ -174,7 +174,7 @@ pub fn refuse_held(held: Held) -> S3Error {
     S3Error::access_denied(why)
 }
 
-/// S3's error for locks in a bucket without object lock.
+/// Returns S3's error for a request that uses object lock in a bucket where it is not enabled.
 #[must_use]
 pub fn refuse_unlocked_bucket() -> S3Error {
     S3Error::invalid_request("Bucket is missing Object Lock Configuration")
@@ -242,7 +242,8 @@ mod tests {
             };
             iso8601(begin(&default, 1_709_208_000_000).until_ms)
         };
-        // The version is created on 29 February. The next year has no such day, and 28 February would be too early.
+        // The version is created on 29 February 2024. A one-year retention ends on 1 March, because 2025 has no 29 February, and
+        // ending on the 28th would cut the year short.
         assert_eq!(begun(RetentionPeriod::Days(2)), "2024-03-02T12:00:00.000Z");
         assert_eq!(begun(RetentionPeriod::Years(1)), "2025-03-01T12:00:00.000Z");
         assert_eq!(begun(RetentionPeriod::Years(4)), "2028-02-29T12:00:00.000Z");

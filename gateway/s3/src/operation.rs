@@ -1,6 +1,7 @@
 //! The operations of S3, by AWS's names (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Operations.html>).
 //!
-//! One variant for each operation that Ringfort answers, and one for all those that it recognises but does not offer.
+//! Each operation that Ringfort serves has a variant. Those that it recognises but does not support share the variant
+//! `Unsupported`.
 
 use super::configuration::Configuration;
 use super::error::{ErrorCode, S3Error};
@@ -233,7 +234,8 @@ impl Operation {
         )
     }
 
-    /// Whether the operation writes, lists or ends the parts of an upload.
+    /// Returns whether the operation acts on an existing multipart upload, for example by adding parts, listing them or
+    /// completing it.
     #[must_use]
     pub const fn continues_upload(self) -> bool {
         matches!(
@@ -248,8 +250,8 @@ impl Operation {
 
     /// Returns whether the operation refuses anonymous requests, whatever policies and ACLs allow.
     ///
-    /// Multipart uploads are included because their parts use space that object listings do not show. Copies are included because
-    /// they let a client fill space without sending the bytes.
+    /// Multipart uploads need a signature because their parts use space that object listings do not show. Copy requests need one
+    /// because they let a client fill space without sending the bytes.
     #[must_use]
     pub const fn needs_signature(self) -> bool {
         matches!(

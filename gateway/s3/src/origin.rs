@@ -13,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 pub struct Peer {
     /// The peer's address, or `None` if the connection was not accepted by a network listener.
     pub address: Option<SocketAddr>,
-    /// `1.2` or `1.3`; `None` without TLS.
+    /// The connection's TLS version, `1.2` or `1.3`, or `None` if it does not use TLS.
     pub tls_version: Option<&'static str>,
 }
 
@@ -24,7 +24,8 @@ pub struct Origin {
     pub address: Option<IpAddr>,
     /// Whether the client speaks TLS, with this server or with a trusted proxy.
     pub is_secure: bool,
-    /// The client's version of TLS. Proxies do not report it.
+    /// The TLS version that the client used. It is `None` without TLS, and for a forwarded request, because proxies do not report
+    /// it.
     pub tls_version: Option<&'static str>,
 }
 
@@ -40,8 +41,8 @@ impl Origin {
     /// Determines a request's origin. Forwarding headers count only if `peer` is in a `trusted` network.
     ///
     /// # Errors
-    /// `InvalidRequest` if `X-Forwarded-For` and `Forwarded` name different clients. A proxy that writes only one of them passes
-    /// the other on from the client, and the gateway cannot tell which one is genuine.
+    /// `InvalidRequest` if `X-Forwarded-For` and `Forwarded` name different clients. A proxy may set just one of these headers
+    /// and pass on a forged value in the other, and the gateway cannot tell which one is genuine.
     pub fn of(peer: Peer, headers: &HeaderMap, trusted: &[Network]) -> Result<Self, S3Error> {
         let own = Self::without_headers(peer);
         let is_trusted =
@@ -102,8 +103,8 @@ pub fn is_forwarded(headers: &HeaderMap) -> bool {
 
 /// Reads `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`.
 ///
-/// Proxies rarely append to the list of schemes, so schemes cannot be paired with addresses. The request counts as secure only if
-/// every scheme is `https`.
+/// Each proxy appends an address to the first header, but few append a scheme to the second. So it is unknown which scheme is the
+/// client's. The request counts as secure only if every scheme is `https`.
 fn read_x_forwarded(
     proxy: IpAddr,
     headers: &HeaderMap,
@@ -142,7 +143,7 @@ fn read_forwarded(
     }
 
     let client_index = client_among(proxy, &hops, is_trusted);
-    // The `for` parameter is optional, so a proxy may name the client only in `X-Forwarded-For`.
+    // The `for` parameter of `Forwarded` is optional. If no hop has it, let `X-Forwarded-For` name the client.
     let defers = !names_client && values(headers, "x-forwarded-for").next().is_some();
     Forwarded {
         client: client_index
@@ -198,7 +199,7 @@ fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
         }
     }
     parts.push(&line[..end]);
-    // A part that is not UTF-8 becomes `?`. That is no address, but it still counts as a hop.
+    // Replace a part that is not UTF-8 with `?` instead of dropping it, so that it counts as a hop with an unknown address.
     parts
         .into_iter()
         .rev()

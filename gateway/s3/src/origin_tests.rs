@@ -25,7 +25,7 @@ fn of(peer: &str, is_tls: bool, headers: &[(&str, &str)]) -> Result<Origin, S3Er
     )
 }
 
-/// The client's address behind a trusted proxy.
+/// Returns the client address that the gateway derives when a trusted proxy sends these headers, or `unknown`.
 fn client(headers: &[(&str, &str)]) -> String {
     let address = of(PROXY, false, headers).unwrap().address;
     address.map_or_else(|| "unknown".to_owned(), |address| address.to_string())

@@ -27,7 +27,7 @@ impl ObjectOwnership {
         Self::ObjectWriter,
     ];
 
-    /// S3's name.
+    /// Returns the setting's name in S3's headers and XML.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

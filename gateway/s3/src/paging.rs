@@ -1,6 +1,7 @@
 //! Parses the parameters of listings: page size, starting point and encoding.
 //!
-//! Every number is checked and capped here; tokens are interpreted by [`super::token`] and the code that issued them.
+//! Every number is checked and capped here; continuation tokens are interpreted by [`super::token`] and the code that issued
+//! them.
 
 use super::error::S3Error;
 use super::query::Query;
@@ -18,7 +19,7 @@ pub struct ListSelection {
     pub prefix: Option<String>,
     /// The `delimiter` parameter.
     pub delimiter: Option<String>,
-    /// `max-keys`, before it is capped.
+    /// The `max-keys` parameter as the client sent it. It may exceed the maximum page size.
     pub max_keys: Option<u32>,
 }
 
@@ -42,7 +43,7 @@ impl ListSelection {
         }
     }
 
-    /// What the listed keys begin with.
+    /// Returns the prefix that listed keys must have. It is empty if the request gave none.
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.prefix.as_deref().unwrap_or("")
@@ -114,7 +115,8 @@ pub fn part_number(query: &Query) -> Result<Option<u16>, S3Error> {
     }
 }
 
-/// Whether names are to be percent-encoded in the answer. `url` is the only encoding there is.
+/// Returns whether the request has `encoding-type=url`, which asks for percent-encoded keys in the response. Any other encoding
+/// is refused.
 pub fn encodes_url(query: &Query) -> Result<bool, S3Error> {
     match query.get_non_empty("encoding-type") {
         None => Ok(false),

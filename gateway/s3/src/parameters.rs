@@ -1,5 +1,5 @@
-//! The parts of a request that permissions and policies depend on, parsed once. Authorization, the operation and the audit log all
-//! read the result.
+//! Parses, once per request, the headers and parameters that permissions and policies depend on. Authorization, the operation and
+//! the audit log all read the result.
 //!
 //! A field is set only if the operation uses it, so a stray header or parameter cannot influence a decision. A single-valued
 //! header is refused if it is sent twice with different values.
@@ -55,15 +55,15 @@ pub struct Parameters {
     pub redirect: Option<String>,
     /// The requested encryption, and any SSE-C keys.
     pub encryption: EncryptionRequest,
-    /// The condition of a write.
+    /// The `If-Match` or `If-None-Match` condition of a write.
     pub condition: WriteCondition,
     /// Whether the request asks to bypass retention in governance mode.
     pub bypasses_governance: bool,
-    /// The object that a copy reads.
+    /// The source object of a CopyObject or UploadPartCopy request.
     pub copy_source: Option<CopySource>,
-    /// The metadata directive that a copy names.
+    /// CopyObject's `x-amz-metadata-directive`, which says whether to copy or to replace the source's metadata.
     pub metadata_directive: Option<MetadataDirective>,
-    /// Whether the new object gets the tags of the copy's source.
+    /// Whether CopyObject gives the new object the tags of the source object.
     pub copies_tags: bool,
     /// The prefix, delimiter and page size of a listing.
     pub listing: ListSelection,

@@ -13,7 +13,7 @@ pub struct PublicAccessBlock {
     pub ignore_acls: bool,
     /// Setting a public policy is refused.
     pub block_policy: bool,
-    /// A public policy grants access only to the owner's account.
+    /// If the bucket's policy is public, it takes effect only for the owner's account, and grants nothing to anyone else.
     pub restrict: bool,
 }
 

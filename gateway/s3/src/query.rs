@@ -1,4 +1,5 @@
-//! The query string, parsed once: bounded, decoded, and without ambiguous parameters.
+//! Parses and decodes a request's query string, once per request. Its size is limited, and ambiguous repeated parameters are
+//! refused.
 
 use super::error::{ErrorCode, S3Error};
 use super::names;
@@ -11,10 +12,10 @@ pub const URI_BYTES_MAX: usize = 16 * 1024;
 /// The maximum number of parameters in a query.
 pub const PARAMETERS_MAX: usize = 128;
 
-/// The repeatable parameter that names the tags that UntagResource removes.
+/// The query parameter of UntagResource that names a tag to remove. It may be repeated.
 pub const TAG_KEYS: &str = "tagKeys";
 
-/// The repeatable parameter that names the events that ListenBucketNotification reports.
+/// The query parameter of ListenBucketNotification that names an event to report. It may be repeated.
 pub const EVENTS: &str = "events";
 
 /// The parameters of Signature Version 2.
@@ -72,7 +73,7 @@ impl Query {
         Ok(Self { parameters })
     }
 
-    /// The value of a parameter; empty for one without `=`.
+    /// Returns the value of a parameter, or `None` if it is absent. A parameter without `=`, as in `?acl`, has an empty value.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.parameters

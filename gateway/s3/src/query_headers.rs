@@ -9,7 +9,8 @@ use super::error::S3Error;
 use super::query::Query;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Fields of the signature, read by signature verification.
+/// The query parameters that make up a presigned URL's signature. Signature verification reads them, and they are not converted
+/// to headers.
 const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
@@ -68,7 +69,8 @@ pub fn with_query_headers(
     }
 
     if moved.contains_key(SDK_ALGORITHM) && !has_checksum(&moved) && !has_checksum(headers) {
-        // The checksum that went with this algorithm was skipped above, so drop the algorithm too.
+        // The query names a checksum algorithm, but there is no checksum: the loop above skips the empty-body checksum that an
+        // SDK may add when it presigns. An algorithm without a checksum would be refused, so drop the algorithm too.
         moved.remove(SDK_ALGORITHM);
     }
     if moved.is_empty() {
@@ -85,7 +87,8 @@ pub fn with_query_headers(
 /// Returns whether the parameter is the checksum of an empty body.
 ///
 /// The JavaScript SDK puts such a checksum into every upload URL that it presigns. It says nothing about the actual body, and S3
-/// ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum was put there on purpose.
+/// ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum in a URL is deliberate, and must be
+/// verified.
 fn is_checksum_of_empty_body(name: &str, value: &str) -> bool {
     let Some(algorithm) = ChecksumAlgorithm::from_header_name(name) else {
         return false;

@@ -1,8 +1,8 @@
 //! Byte ranges: `Range` on GET and HEAD, and `x-amz-copy-source-range`.
 //!
 //! S3 serves only a single range. If `Range` is invalid or has several ranges, the whole object is served. A range that ends
-//! beyond the object is shortened, and only one that lies entirely outside it is an error. A copy's range is parsed strictly,
-//! because silently copying the wrong bytes would corrupt the copy.
+//! beyond the object is shortened, and only one that lies entirely outside it is an error. The source range of UploadPartCopy is
+//! parsed strictly, because silently copying the wrong bytes would corrupt the new object.
 
 use super::error::{ErrorCode, S3Error};
 use http::header::CONTENT_RANGE;
@@ -67,7 +67,7 @@ impl ByteRange {
 }
 
 impl RangeSpec {
-    /// Reads a `Range` header; `None` if S3 would ignore it, such as one that contains blanks.
+    /// Parses a `Range` header. Returns `None` for a value that S3 would ignore, such as one with spaces inside it.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(value).ok()?.trim();
@@ -127,12 +127,13 @@ pub fn resolve_range(header: Option<&[u8]>, size: u64) -> Result<Extent, S3Error
                 String::from_utf8_lossy(value).into_owned(),
             )
             .with_extra("ActualObjectSize", size.to_string())
-            // A HEAD response has no error document to carry the size (RFC 9110, 15.5.17).
+            // Report the object's size in a header too (RFC 9110, 15.5.17), because the response to a HEAD has no body.
             .with_header(CONTENT_RANGE, format!("bytes */{size}"))),
     }
 }
 
-/// A copy range as the client wrote it; its end is checked once the source's size is known.
+/// The source range of an UploadPartCopy request, as the client sent it. It has not yet been checked against the source object's
+/// size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyRange {
     first: u64,

@@ -1,5 +1,5 @@
 //! A bucket's replication rules (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/replication-add-config.html>), and the
-//! operations by which one Ringfort writes replicas into another.
+//! operations by which one Ringfort cluster replicates objects into another.
 
 use crate::lifecycle::{Filter, FilterPlace};
 use crate::switched_off::DisabledOptions;
@@ -11,24 +11,28 @@ use std::fmt;
 
 /// The header that says whether a version has been replicated, or is a replica.
 pub const STATUS_HEADER: &str = "x-amz-replication-status";
-/// A response header of GetBucketVersioning, from a Ringfort that accepts replicas. Its value changes whenever the bucket may
-/// have lost versions.
+/// A response header of GetBucketVersioning that identifies this bucket to another Ringfort cluster that replicates into it. The
+/// value changes whenever the bucket may have lost versions, for example when it is recreated. The sender then knows to copy them
+/// again.
 pub const INCARNATION_HEADER: &str = "x-ringfort-bucket-incarnation";
-/// A response header of GetBucketVersioning that says whether the bucket has object lock. It spares the access key that sends
-/// replicas the permission to read that setting.
+/// A response header of GetBucketVersioning that says whether the bucket has object lock. A cluster that replicates into the
+/// bucket can read this header, so its access key needs no permission for GetObjectLockConfiguration.
 pub const OBJECT_LOCK_HEADER: &str = "x-ringfort-bucket-object-lock";
-/// A response header of GetBucketVersioning that lists, separated by commas, the additions to the replication protocol that the
-/// receiver supports.
+/// A response header of GetBucketVersioning, for another cluster that replicates into the bucket. It lists the optional features
+/// of the replication protocol that this cluster supports, separated by commas.
 pub const CAPABILITIES_HEADER: &str = "x-ringfort-replica-capabilities";
 /// The query parameter that selects a [`ReplicaOperation`] in a POST to a key.
 pub const REPLICA_PARAMETER: &str = "ringfort-replica";
-/// The start of a destination's ARN that names its remote: `arn:ringfort:s3:REMOTE::BUCKET`.
+/// The prefix of Ringfort's own ARNs for replication destinations. They have the form `arn:ringfort:s3:REMOTE::BUCKET`, where
+/// `REMOTE` is the name of the store that holds the destination bucket.
 pub const ARN_PREFIX: &str = "arn:ringfort:s3:";
 
-/// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new stored form.
+/// A bucket's replication rules, as set by PutBucketReplication. This type is serialised into the bucket's metadata, so adding a
+/// field changes the disk format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
-    /// The document's `Role`. If a destination's ARN does not name a remote store, the last segment of the role does.
+    /// The `Role` element of the replication configuration. Its last segment is used as the name of the remote store for every
+    /// destination whose ARN does not name one.
     pub role: String,
     /// The rules, in the order of the document.
     pub rules: Vec<ReplicationRule>,
@@ -49,23 +53,24 @@ pub struct ReplicationRule {
     pub arn: String,
     /// The remote store and the bucket that `arn` refers to.
     pub destination: ReplicationDestination,
-    /// The storage class of replicas.
+    /// The storage class that replicated objects get at the destination.
     pub storage_class: Option<String>,
-    /// The KMS key that encrypts a replica if its source uses SSE-KMS.
+    /// The KMS key with which the destination encrypts a replicated object, if the original uses SSE-KMS.
     pub kms_key: Option<String>,
     /// Whether delete markers are replicated.
     pub delete_markers: Option<bool>,
     /// Whether permanent deletions of versions are replicated.
     pub version_deletes: Option<bool>,
-    /// Whether versions from before `since_ms` are replicated.
+    /// Whether the rule also replicates versions that were stored before it took effect (before `since_ms`).
     pub existing_objects: Option<bool>,
     /// Whether SSE-KMS objects are replicated. Unlike on AWS, the default is yes.
     pub kms_objects: Option<bool>,
-    /// Whether changes to the tags and locks of replicas are replicated.
+    /// Whether changes to tags and locks are also replicated for versions that themselves arrived here by replication.
     pub replica_modifications: Option<bool>,
     /// When the rule took effect, in milliseconds since 1970.
     pub since_ms: u64,
-    /// The unsupported options that the document explicitly disables. They are stored separately: see [`crate::switched_off`].
+    /// The options that Ringfort does not support, and that the client explicitly set to `Disabled`. They are kept so that the
+    /// client can read them back, and are stored apart from the rule: see [`crate::switched_off`].
     #[serde(skip)]
     pub disabled: DisabledOptions,
 }
@@ -73,14 +78,15 @@ pub struct ReplicationRule {
 /// A bucket in a remote store that receives replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReplicationDestination {
-    /// The remote's name.
+    /// The name under which the remote store is configured in this cluster.
     pub remote: String,
     /// The bucket's name in the remote store.
     pub bucket: String,
 }
 
 impl ReplicationDestination {
-    /// The first segment in the name of a change-feed subscription for replication, as in `replicate/REMOTE/BUCKET`.
+    /// The first segment of subscription names such as `replicate/REMOTE/BUCKET`. Each replication destination has such a
+    /// subscription to the source bucket's change feed (its log of changes).
     pub const SUBSCRIPTION_KIND: &str = "replicate";
 
     /// Reads `REMOTE/BUCKET`.
@@ -93,7 +99,7 @@ impl ReplicationDestination {
         })
     }
 
-    /// Returns the name under which this destination subscribes to the source bucket's change feed.
+    /// Returns the name under which this destination subscribes to the source bucket's change feed (its log of changes).
     #[must_use]
     pub fn subscription(&self) -> String {
         format!("{}/{self}", Self::SUBSCRIPTION_KIND)
@@ -150,8 +156,8 @@ impl Replication {
         changed.map(|rule| &rule.destination).collect()
     }
 
-    /// Sets each rule's `since_ms` to `now_ms`. If `before` has an enabled rule with the same destination and filter, its time is
-    /// kept instead.
+    /// Sets `since_ms`, the time at which each rule took effect. `before` is the bucket's previous configuration. If it has an
+    /// enabled rule with the same destination and filter, the new rule inherits that rule's time. All other rules get `now_ms`.
     pub fn date_rules(&mut self, before: Option<&Self>, now_ms: u64) {
         for rule in &mut self.rules {
             let earlier = before
@@ -164,7 +170,8 @@ impl Replication {
 }
 
 impl ReplicationRule {
-    /// Returns a copy for comparing what two rules do. It clears the id, the start time, the ARN's text and the disabled options.
+    /// Returns a clone of the rule with the id, the start time, the ARN's text and the disabled options cleared. Comparing two
+    /// such clones shows whether the rules have the same effect.
     fn effect(&self) -> Self {
         Self {
             id: String::new(),
@@ -194,14 +201,16 @@ impl ReplicationRule {
         key.starts_with(self.prefix())
     }
 
-    /// Returns whether the rule replicates delete markers. Rules in the first version of the API always do.
+    /// Returns whether the rule replicates delete markers. A rule in S3's older syntax, which has no `Filter` element, always
+    /// does.
     #[must_use]
     pub fn replicates_markers(&self) -> bool {
         self.delete_markers
             .unwrap_or(self.filter.place == FilterPlace::Rule)
     }
 
-    /// Returns the time from which the rule replicates versions. Versions that were stored earlier are skipped.
+    /// Returns the rule's cut-off time: versions that were stored before it are not replicated. It is 0 if the rule includes
+    /// existing objects, and otherwise the time at which the rule took effect.
     #[must_use]
     pub fn floor_ms(&self) -> u64 {
         if self.existing_objects == Some(true) {
@@ -217,7 +226,8 @@ impl ReplicationRule {
 pub enum ReplicaOperation {
     /// Lists the key's newest versions.
     List,
-    /// Stores one piece of a large object's body, before [`Self::Object`] creates the version. Clients cannot see the pieces.
+    /// Uploads a section of a large object's body. The sections are invisible to clients, and a later [`Self::Object`] request
+    /// creates the version from them.
     Piece,
     /// Adds an object to the key's versions.
     Object,
@@ -227,10 +237,11 @@ pub enum ReplicaOperation {
     Labels,
     /// Removes a version.
     Remove,
-    /// Makes a version current again, after the replica of an older version was added on top of it.
+    /// Makes a version's content current again, by adding a duplicate of it as the key's newest version. This is needed when an
+    /// older version arrived later by replication, and displaced it as the current version.
     Reinstate,
-    /// Reports the failover role of the sender's bucket, and asks for the role of this bucket. The exchange itself changes
-    /// neither role.
+    /// Exchanges failover roles, such as primary or secondary. The sender reports the role of its bucket, and learns the role of
+    /// this bucket. The exchange itself changes neither role.
     Role,
 }
 

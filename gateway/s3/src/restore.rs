@@ -1,5 +1,5 @@
-//! The request of RestoreObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_RestoreObject.html>), and how answers
-//! describe a restored copy.
+//! Parses RestoreObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_RestoreObject.html>), which asks for a temporary
+//! local copy of an object whose body was moved to another store. Also formats the status of that copy for responses.
 
 use crate::error::S3Error;
 use crate::operation::not_implemented;
@@ -9,16 +9,16 @@ use crate::xml::malformed::{missing, number, unexpected, wrong_value};
 use crate::xml::read::{ElementEvent, require_body, set_once, walk};
 use http::HeaderMap;
 
-/// The header of HEAD and GET that describes a restored copy.
+/// The response header of HEAD and GET that reports the status of a RestoreObject request.
 pub const RESTORE_HEADER: &str = "x-amz-restore";
 const OPTIONAL_ATTRIBUTES: &str = "x-amz-optional-object-attributes";
 
 /// The state of the temporary local copy that RestoreObject makes of an object whose body is in another store (a tier).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStatus {
-    /// The copy is still being made.
+    /// The object is still being restored.
     Ongoing,
-    /// The copy is ready, and is kept until this time, in milliseconds since 1970.
+    /// The object has been restored. Its temporary copy is kept until this time, in milliseconds since 1970.
     Until(u64),
 }
 
@@ -36,8 +36,8 @@ impl RestoreStatus {
     }
 }
 
-/// Parses the body of RestoreObject, and returns the number of days to keep the copy. The retrieval speed (`Tier`) is validated,
-/// but has no effect.
+/// Parses the body of RestoreObject, and returns the number of days to keep the restored copy of the object. The retrieval speed
+/// (`Tier`) is validated, but has no effect.
 ///
 /// # Errors
 /// `MalformedXML`; `InvalidArgument` for less than a day; `NotImplemented` for an S3 Select request.

@@ -28,16 +28,16 @@ pub struct RoutedRequest {
     pub bucket: Option<BucketName>,
     /// The key; `Some` for operations on objects.
     pub key: Option<ObjectKey>,
-    /// The version asked for; `Some` only where the operation takes one.
+    /// The `versionId` parameter. It is always `None` for operations that do not accept one.
     pub version: Option<VersionId>,
     /// All parameters, decoded.
     pub query: Query,
 }
 
-/// Finds the operation.
+/// Determines a request's operation, and the bucket, key and version that it addresses.
 ///
-/// `raw_path` and `raw_query` are the URI as sent; `host` is the Host header (or the URI's authority);
-/// `base_domains` are the names under which buckets appear as host labels.
+/// `raw_path` and `raw_query` are not yet percent-decoded. `host` is the `Host` header, or the URI's authority. If it has the
+/// form `BUCKET.DOMAIN` for one of the `base_domains`, it supplies the bucket.
 pub fn route(
     method: &Method,
     raw_path: &str,
@@ -114,7 +114,7 @@ pub fn route(
 /// The parameter in which SDKs name the intended operation.
 const X_ID: &str = "x-id";
 
-/// Whether `x-id` names an operation on an object.
+/// Returns whether the query parameter `x-id`, in which SDKs name the operation they intend, names an operation on an object.
 fn x_id_names_object_operation(query: &Query) -> bool {
     let names = [
         "CopyObject",
@@ -126,7 +126,8 @@ fn x_id_names_object_operation(query: &Query) -> bool {
     query.get(X_ID).is_some_and(|meant| names.contains(&meant))
 }
 
-/// Whether `x-id`, if present, agrees with the operation.
+/// Returns whether `operation` is consistent with the query parameter `x-id`, in which SDKs name the operation they intend. A
+/// request without `x-id` always passes.
 fn agrees_with_x_id(operation: Operation, query: &Query) -> bool {
     let names: &[&str] = match operation {
         Operation::PutObject | Operation::CopyObject => &["PutObject", "CopyObject"],
@@ -223,7 +224,7 @@ fn method_not_allowed(method: &Method, resource: &'static str) -> S3Error {
         .with_header(ALLOW, allowed(resource))
 }
 
-/// The methods that S3 allows on a resource (RFC 9110, 15.5.6, requires listing them).
+/// Returns the methods that S3 allows on a type of resource. A 405 response must list them in `Allow` (RFC 9110, 15.5.6).
 fn allowed(resource: &str) -> &'static str {
     match resource {
         "SERVICE" | "LOCATION" | "VERSIONS" | "ATTRIBUTES" => "GET",
@@ -267,7 +268,7 @@ fn service_operation(method: &Method, query: &Query) -> Result<Operation, S3Erro
     match sub_resource(query)? {
         None if method == Method::GET => Ok(Operation::ListBuckets),
         None => Err(method_not_allowed(method, "SERVICE")),
-        // MinIO's ListenNotification.
+        // `GET /?events` is MinIO's ListenNotification operation, which streams the events of all buckets.
         Some("events") if method == Method::GET => Ok(Operation::Unsupported {
             name: "listening to all buckets",
         }),
@@ -365,11 +366,11 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
         (None, "PUT") if is_copy => Ok(Operation::CopyObject),
         (None, "PUT") => Ok(Operation::PutObject),
         (None, "DELETE") => Ok(Operation::DeleteObject),
-        // MinIO's PromptObject.
+        // A POST with `lambdaArn` is MinIO's PromptObject operation.
         (None, "POST") if query.has("lambdaArn") => {
             Ok(Operation::Unsupported { name: "lambdaArn" })
         }
-        // UpdateObjectEncryption.
+        // `PUT ?encryption` on an object is S3's UpdateObjectEncryption operation.
         (Some(name @ "encryption"), "PUT") => Ok(Operation::Unsupported { name }),
         (Some("acl"), "GET") => Ok(Operation::GetObjectAcl),
         (Some("acl"), "PUT") => Ok(Operation::PutObjectAcl),
@@ -446,7 +447,8 @@ fn resource_type(name: &str) -> &'static str {
     }
 }
 
-/// A version on an operation that would ignore it is refused: `PUT ?versionId=…` must not overwrite the current object.
+/// Parses the `versionId` parameter, and refuses it if the operation does not support it. If it were ignored, `PUT ?versionId=…`
+/// would overwrite the current object instead of the version that the client named.
 fn version_of(operation: Operation, query: &Query) -> Result<Option<VersionId>, S3Error> {
     let Some(text) = query.get("versionId") else {
         return Ok(None);

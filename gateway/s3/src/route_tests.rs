@@ -253,7 +253,7 @@ fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_c
         }
     }
 
-    // A setting is unsupported on the wrong kind of resource, such as a bucket's setting on an object.
+    // A request for a setting on the wrong kind of resource, such as a bucket setting on an object, is routed as `Unsupported`.
     for uri in ["/bkt/k?inventory", "/?inventory", "/bkt?annotation"] {
         assert!(
             matches!(op("GET", uri), Ok(Operation::Unsupported { .. })),
@@ -405,8 +405,9 @@ fn row_76_any_host_is_served_by_path() {
     );
 }
 
-/// If a client puts the bucket into a host that matches no base domain, the gateway takes the key for the bucket. Uploading an
-/// empty object to `photos` would then create a bucket named after the key.
+/// A client may put the bucket into a host name that the gateway does not recognise. The gateway then mistakes the key in the
+/// path for the bucket, so uploading an empty object would create a bucket. Such requests must fail with advice about
+/// `--base-domain`.
 #[test]
 fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
     let message = |method: &str, uri: &str, host: &str, headers: &[(&'static str, &str)]| {
@@ -432,7 +433,7 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
             error.contains("--base-domain store.lan"),
             "{method} {uri}: {error}"
         );
-        // A client that connects by IP address uses path style, so it gets no such advice.
+        // An IP address cannot contain a bucket's name, so the error must not suggest `--base-domain`.
         let other = message(method, uri, "10.0.0.1:9000", headers);
         assert!(!other.is_err_and(|error| error.contains("--base-domain")));
     }
@@ -453,7 +454,8 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
                 "{host} {method} {uri}"
             );
         }
-        // An unknown, newer S3 operation is no sign that the host contains a bucket.
+        // An unknown operation in `x-id` may just be new in S3. It must not be taken as a sign that the client put the bucket
+        // into the host.
         let newer = routed("GET", "/bkt/k?new&x-id=GetNews", host, &[]).unwrap();
         assert_eq!(newer.operation.name(), "unknown sub-resource");
         let with_document = [

@@ -1,8 +1,8 @@
 //! The table of bucket settings that are one XML document each, with a Get, a Put and a Delete operation.
 //!
-//! Each row defines a setting's routing, permissions, handlers and storage. Backups copy the stored bytes, and loading a backup
-//! validates them against this table. Settings that depend on each other, such as versioning and object lock, have handlers of
-//! their own.
+//! Each entry of the table defines a setting's routing, permissions, handlers and storage. Backups copy the stored bytes, and
+//! loading a backup validates them against this table. Settings that depend on each other, such as versioning and object lock,
+//! have handlers of their own.
 
 use crate::cors::Cors;
 use crate::encryption::BucketEncryption;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// How S3 names a setting, and where it is stored.
 #[derive(Debug)]
 pub struct SettingSpec {
-    /// The tag under which the setting is stored in the bucket's record.
+    /// The identifier under which this setting is stored in the bucket's metadata.
     pub tag: ExtensionTag,
     /// The query parameter that selects the setting.
     pub sub_resource: &'static str,
@@ -37,12 +37,12 @@ pub struct SettingSpec {
     pub missing: ErrorCode,
 }
 
-/// A validated document.
+/// A bucket setting that was parsed and validated, and is ready to be stored.
 #[derive(Debug)]
 pub struct ParsedSetting {
     /// The bytes to store.
     pub encoded: Vec<u8>,
-    /// The value in a few words, for the audit log.
+    /// A short description of the setting's new value, for the audit log.
     pub summary: Option<String>,
 }
 
@@ -76,10 +76,10 @@ macro_rules! bucket_settings {
                 }
             }
 
-            /// Validates the body of a Put.
+            /// Parses and validates the XML body of a request that writes this setting.
             ///
             /// # Errors
-            /// S3's error for that document.
+            /// S3's error if the document is invalid.
             pub fn parse(self, document: &[u8]) -> Result<ParsedSetting, S3Error> {
                 match self {
                     $(Self::$name => $read(document).map(|value: $name| ParsedSetting {
@@ -97,7 +97,7 @@ macro_rules! bucket_settings {
         );
 
         impl BucketSettings {
-            /// Reads the settings from a bucket's record.
+            /// Decodes the settings from `extensions`, the tagged entries in a bucket's stored metadata.
             ///
             /// # Errors
             /// The setting that cannot be decoded, and why.
@@ -116,7 +116,7 @@ macro_rules! bucket_settings {
                 Ok(settings)
             }
 
-            /// The body of a Get; `None` if the setting is not set.
+            /// Returns the setting as the XML that its Get operation responds with, or `None` if it is not set.
             #[must_use]
             pub fn document(&self, setting: Setting) -> Option<String> {
                 match setting {

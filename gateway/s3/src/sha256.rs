@@ -34,7 +34,7 @@ impl Sha256 {
     }
 }
 
-/// A key for HMAC-SHA256. Setting it up costs a third of signing a short text.
+/// A prepared key for HMAC-SHA256. It is worth reusing, because preparing it takes about a third as long as signing a short text.
 pub(crate) struct Hmac(hmac::Key);
 
 impl Hmac {

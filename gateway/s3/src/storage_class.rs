@@ -1,5 +1,5 @@
 //! Parses the names of S3's storage classes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/storage-class-intro.html>).
-//! The cluster's layout defines how each class is stored: see [`ringfort_ring::class`].
+//! The cluster's layout (its configuration of data placement) defines how each class is stored: see [`ringfort_ring::class`].
 
 use super::error::{ErrorCode, S3Error};
 use http::HeaderMap;

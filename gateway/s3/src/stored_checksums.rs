@@ -113,7 +113,7 @@ pub fn write_headers(stored: &[StoredChecksum], part_count: u16, headers: &mut H
     }
 }
 
-/// Sets a header whose value we generated ourselves.
+/// Sets a response header. An invalid value would be skipped, but callers only pass values that the gateway generated.
 fn put_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
     if let Ok(value) = value.parse() {
         headers.insert(name, value);

@@ -39,7 +39,8 @@ pub(super) const SERVED: &[&str] = &[
     "publicAccessBlock",
 ];
 
-/// Sub-resources of S3 that Ringfort does not serve, except to report or restate their fixed value (`Configuration`).
+/// The sub-resources (query parameters such as `?accelerate`) of S3 features that Ringfort does not support. For some, a client
+/// can still read the setting as unset, or write that same value back: see `Configuration`.
 pub(super) const NOT_SERVED: &[&str] = &[
     "abac",
     "accelerate",
@@ -64,8 +65,8 @@ pub(super) const NOT_SERVED: &[&str] = &[
     "torrent",
 ];
 
-/// Sub-resources and the parameters that accompany them. For example, `partNumber` is a sub-resource by itself, but next to
-/// `uploadId` it is just a parameter.
+/// Maps a sub-resource to the names that may appear with it in a query without counting as a second sub-resource. For example,
+/// `partNumber` is a sub-resource by itself, but next to `uploadId` it is just a parameter.
 const COMPANIONS: [(&str, &[&str]); 4] = [
     ("part", &["uploadId", "partNumber"]),
     ("uploadId", &["partNumber"]),
@@ -112,7 +113,8 @@ pub(super) fn not_served(name: &str) -> Option<Operation> {
         .map(|name| Operation::Unsupported { name })
 }
 
-/// The ordinary parameters of read operations. If one has no value, it must not be mistaken for an unknown sub-resource.
+/// The ordinary query parameters of read operations. An unknown parameter without a value is treated as an unsupported
+/// sub-resource. This list prevents that for a request such as `?continuation-token=`.
 const OF_READS: [&str; 22] = [
     "annotation-prefix",
     "bucket-region",
@@ -138,7 +140,7 @@ const OF_READS: [&str; 22] = [
     "version-id-marker",
 ];
 
-/// MinIO's parameter that asks for a function's output instead of the object.
+/// The query parameter by which a MinIO client asks for an object to be transformed by a Lambda function.
 const LAMBDA: &str = "lambdaArn";
 
 /// Returns whether the request names an unknown sub-resource. S3 keeps adding sub-resources, and `PUT /bucket/key?new-thing` must
@@ -156,7 +158,8 @@ pub(super) fn has_unknown_sub_resource(operation: Operation, query: &Query) -> b
 
 /// Returns whether S3 recognises a query parameter with this name.
 pub(super) fn is_known(name: &str, is_read: bool) -> bool {
-    // Headers that were moved into a presigned URL may be empty.
+    // A presigned URL can carry `x-*` and `if-*` headers in its query. Count them as known, so that an empty one is not mistaken
+    // for an unknown sub-resource.
     let is_header = name.get(..2).is_some_and(|x| x.eq_ignore_ascii_case("x-"))
         || name.get(..3).is_some_and(|x| x.eq_ignore_ascii_case("if-"));
     is_header

@@ -1,7 +1,8 @@
 //! Records which unsupported features a client has explicitly disabled.
 //!
 //! Disabling such a feature has no effect, but tools such as Terraform expect to read back what they wrote. So the choice is
-//! stored in optional extensions of the bucket's record. Older releases can ignore those, so they need no feature level.
+//! stored in optional entries (extensions) of the bucket's metadata. Older versions of Ringfort can ignore those entries, so they
+//! may be written without upgrading the cluster's storage format.
 
 use crate::replication::Replication;
 use ringfort_types::extensions::{Extension, Extensions, encode};
@@ -10,11 +11,12 @@ use ringfort_types::manifest::DecodeError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// An empty extension of the bucket's record, which is present if transfer acceleration was set to `Suspended`.
+/// Identifies a flag in a bucket's stored metadata. The flag is an empty entry, present if transfer acceleration was set to
+/// `Suspended`.
 pub const ACCELERATION: ExtensionTag = ExtensionTag::optional(100);
-/// An empty extension of the bucket's record, which is present if MFA delete was set to `Disabled`.
+/// Identifies a flag in a bucket's stored metadata. The flag is an empty entry, present if MFA delete was set to `Disabled`.
 pub const MFA_DELETE: ExtensionTag = ExtensionTag::optional(101);
-/// The extension of the bucket's record that holds the [`DisabledOptions`] of replication rules, by rule id.
+/// Identifies the entry in a bucket's stored metadata that maps the ids of replication rules to their [`DisabledOptions`].
 pub const REPLICATION_OPTIONS: ExtensionTag = ExtensionTag::optional(102);
 
 /// The unsupported features that a client has explicitly disabled for a bucket.

@@ -83,10 +83,10 @@ fn is_text(text: &str, units_max: usize) -> bool {
     text.encode_utf16().count() <= units_max && text.chars().all(is_allowed)
 }
 
-/// The tags that a request names for the new object.
+/// Parses the tags for a new object from `x-amz-tagging`.
 ///
 /// # Errors
-/// `InvalidArgument` if the header is not a parameter list or repeats a key; as [`to_set`].
+/// `InvalidArgument` if the header does not have the form `a=1&b=2`, or repeats a key. Also the errors of [`to_set`].
 pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
     let Some(value) = headers.get(TAGGING) else {
         return Ok(Tags::new());
@@ -124,10 +124,10 @@ fn decode(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Returns whether a copy keeps its source's tags, which is the default. Otherwise it gets the tags in the request.
+/// Returns whether CopyObject gives the new object the source's tags, which is the default, rather than the tags in the request.
 ///
 /// # Errors
-/// `InvalidArgument`.
+/// `InvalidArgument` if `x-amz-tagging-directive` is neither `COPY` nor `REPLACE`.
 pub fn are_copied(headers: &HeaderMap) -> Result<bool, S3Error> {
     match headers.get(DIRECTIVE).map(|value| value.as_bytes()) {
         None | Some(b"COPY") => Ok(true),

@@ -5,7 +5,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 use time::{Date, Month, UtcDateTime};
 
-/// 9999-12-31T23:59:59.999Z.
+/// The latest supported time, 9999-12-31T23:59:59.999Z, in milliseconds since 1970.
 const LAST_MS: u64 = 253_402_300_799_999;
 
 fn calendar(time_ms: u64) -> UtcDateTime {
@@ -36,8 +36,8 @@ pub fn iso8601(time_ms: u64) -> String {
     text
 }
 
-/// Appends a time in the format of [`iso8601`]. The digits are filled in by hand, because a listing has a thousand times and
-/// `write!` is several times slower.
+/// Appends a time in the format of [`iso8601`]. The digits are filled in by hand, because one listing can contain a thousand
+/// timestamps, and `write!` is several times slower.
 pub fn push_iso8601(text: &mut String, time_ms: u64) {
     let t = calendar(time_ms);
     let mut bytes = *b"0000-00-00T00:00:00.000Z";
@@ -108,8 +108,8 @@ pub fn parse_amz_date(text: &str) -> Option<u64> {
     )
 }
 
-/// Reads `2026-11-23T10:00:00Z`, with or without a fraction of a second (at most nine digits; ms are kept). An offset may take
-/// the place of `Z`. A time without a zone is in UTC.
+/// Parses a time such as `2026-11-23T10:00:00Z` into milliseconds since 1970. The seconds may have up to nine decimal places, of
+/// which three are kept. An offset may take the place of `Z`, and a time without a zone is in UTC.
 #[must_use]
 pub fn parse_iso8601(text: &str) -> Option<u64> {
     let (whole, rest) = text.as_bytes().split_at_checked(19)?;

@@ -1,4 +1,4 @@
-//! Continuation tokens: where a listing resumes, signed so that only this cluster can have written them.
+//! Continuation tokens tell a listing where to resume. They are signed, so that only this cluster can issue them.
 //!
 //! A token is bound to the bucket (or other scope) it was made for. It hides nothing: the payload is authenticated, not
 //! encrypted. It names the last key that was examined, which may be a deleted one.
@@ -31,7 +31,8 @@ fn mac(key: &[u8], scope: &str, payload: &[u8]) -> Hmac<Sha256> {
     mac
 }
 
-/// Makes the token for a payload of at most [`PAYLOAD_BYTES_MAX`] bytes.
+/// Builds a signed continuation token, with which a client resumes a listing. The token is valid only for `scope`, such as a
+/// bucket. `payload` may have at most [`PAYLOAD_BYTES_MAX`] bytes.
 #[must_use]
 pub fn sign(key: &[u8], scope: &str, payload: &[u8]) -> String {
     debug_assert!(
@@ -46,7 +47,8 @@ pub fn sign(key: &[u8], scope: &str, payload: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The payload of a token made by [`sign`] with the same key and scope; `InvalidArgument` for anything else.
+/// Verifies a continuation token, and returns its payload. Fails with `InvalidArgument` unless [`sign`] made the token with the
+/// same key and scope.
 pub fn open(key: &[u8], scope: &str, token: &str) -> Result<Vec<u8>, S3Error> {
     payload_of(key, scope, token).ok_or_else(|| {
         let shown = if token.len() <= TOKEN_BYTES_MAX {

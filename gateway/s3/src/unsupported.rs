@@ -1,7 +1,7 @@
 //! Request headers that ask for features which Ringfort does not offer.
 //!
 //! Such headers are refused on every operation. If they were ignored, the client would wrongly believe that its data is
-//! encrypted, retained or restricted. A value that asks for what applies anyway, such as the ACL `private`, is accepted.
+//! encrypted, retained or restricted. A value that only asks for the default behaviour, such as the ACL `private`, is accepted.
 //!
 //! S3 keeps adding headers, so an unknown header is refused too if its name contains a word like `encryption` or `lock`. Other
 //! unknown headers are ignored, because clients and proxies add their own.
@@ -49,7 +49,7 @@ pub fn refuse_unsupported_headers(
 ) -> Result<(), S3Error> {
     for (name, value) in headers {
         let name = name.as_str();
-        // Every signed request has these.
+        // Skip the checks for these two headers, which are supported and come with every signed request.
         if matches!(name, "x-amz-content-sha256" | "x-amz-date") {
             continue;
         }
@@ -70,7 +70,8 @@ fn refuse_header(
     feature: &str,
     value: &str,
 ) -> Result<(), S3Error> {
-    // The bucket's settings decide whether ACLs apply.
+    // Let ACL headers through if the operation accepts them. Whether ACLs are enabled depends on the bucket, and is checked
+    // later.
     let is_list = feature == "acl" || feature.starts_with("grant-");
     if is_list && takes_list(operation) {
         return Ok(());
@@ -128,7 +129,8 @@ fn refuse_header(
             "BucketOwnerEnforced" => Ok(()),
             _ => Err(not_implemented(name)),
         },
-        // Ignoring the range would silently copy the whole object, or run a plain PUT that was meant to be a copy.
+        // Only UploadPartCopy supports a source range. If the header were ignored, CopyObject would silently copy the whole
+        // object, and a PUT that was meant as a copy request would run as a plain upload.
         "copy-source-range" if operation != Operation::UploadPartCopy => {
             Err(S3Error::invalid_argument(
                 "A copy source range is only allowed when copying a part",
@@ -138,8 +140,8 @@ fn refuse_header(
         }
         "write-offset-bytes" | "create-session-mode" | "client-token" => Err(not_implemented(name)),
         "object-lock-event-hold" if value == "OFF" => Ok(()),
-        // S3 used to require `bucket-object-lock-token` to enable object lock on an existing bucket, so it is ignored. The other
-        // headers in this list are handled by the operations.
+        // Accept and ignore `bucket-object-lock-token`. Clients may send it because S3 once required it to enable object lock on
+        // an existing bucket. The other headers in this list are handled by the operations.
         "bucket-object-lock-token"
         | "copy-source-if-match"
         | "copy-source-if-modified-since"
@@ -161,7 +163,8 @@ pub(crate) fn asks_for_protection(feature: &str) -> bool {
         && (feature.starts_with("copy-source-") || feature.split('-').any(is_protective))
 }
 
-/// Returns whether the operation is a write that would ignore a conditional header, so that the header must be refused.
+/// Returns whether the operation is a write that does not evaluate conditional headers such as `If-Match`. The caller refuses
+/// those headers, so that they are not silently ignored.
 ///
 /// The steps of a multipart upload are exempt: clients repeat the condition on each request, and CompleteMultipartUpload applies
 /// it. CreateBucket is exempt because it never replaces anything.
@@ -183,7 +186,8 @@ const fn ends_governance(operation: Operation) -> bool {
     )
 }
 
-/// Checks a canned ACL on an operation that takes no ACL.
+/// Checks `x-amz-acl` on an operation that cannot set an ACL. Accepts only `private` and `bucket-owner-full-control`, which are
+/// safe to ignore.
 fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
     match CannedAcl::parse(name)? {
         CannedAcl::Private | CannedAcl::BucketOwnerFullControl => Ok(()),
@@ -193,7 +197,8 @@ fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
 
 /// Checks the `x-amz-bucket-namespace` header of CreateBucket
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/gpbucketnamespaces.html>). A cluster has a single namespace, so
-/// `global` and `account-regional` behave alike. The bucket's name only has to follow S3's format.
+/// `global` and `account-regional` behave alike. The only difference is that `account-regional` requires a bucket name that ends
+/// with `-an`.
 pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error> {
     const NAME: &str = "x-amz-bucket-namespace";
     let Some(value) = headers.get(NAME) else {
@@ -215,8 +220,8 @@ pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error>
     }
 }
 
-/// Refuses a request whose expected bucket owner, given by name or account id, is not the actual one. For copies, `source_owner`
-/// owns the source bucket.
+/// Refuses the request if it has `x-amz-expected-bucket-owner` with a value other than the name or account id of `owner`. For a
+/// copy request, `x-amz-source-expected-bucket-owner` is checked against `source_owner` in the same way.
 ///
 /// The check protects a client from writing into a stranger's bucket, so a malformed value is refused too.
 pub fn check_expected_owner(

@@ -9,7 +9,8 @@ use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::KeyState;
 
-/// The start of the year 2200. A version id with a later timestamp is assumed not to come from Ringfort.
+/// The start of the year 2200, in milliseconds since 1970. Ringfort's version ids contain their creation time, so an id that
+/// decodes to a later time is assumed to come from another store.
 const MADE_MS_MAX: u64 = 7_258_118_400_000;
 
 /// A bucket's versioning state, which decides what happens to an object when another replaces it
@@ -44,8 +45,8 @@ pub fn id_text(id: Ballot) -> String {
 }
 
 impl VersionId {
-    /// Returns the id that clients see for `version`. `original_id` is the id that an imported version had in the other store,
-    /// which it keeps.
+    /// Returns the id that clients see for `version`. A version that was imported from another store keeps the id that it had
+    /// there, which is passed as `original_id`.
     #[must_use]
     pub fn of(version: Version, original_id: Option<&str>) -> Self {
         if version.is_null {
@@ -61,15 +62,15 @@ impl VersionId {
         Some(Self::of(state.versions().newest?, state.original_id()))
     }
 
-    /// Returns whether this is the id of the newest version in `state`. An imported version matches only its original id, not its
-    /// internal one.
+    /// Returns whether this is the id of the newest version in `state`. A version that was imported from another store matches
+    /// only the id that it had there, and not Ringfort's internal id.
     #[must_use]
     pub fn names(&self, state: &KeyState) -> bool {
         Self::of_state(state).as_ref() == Some(self)
     }
 
-    /// Converts this id to the version's internal id. Returns `None` if it cannot belong to a version of this key. A result does
-    /// not prove that the version exists: an older version may have been deleted.
+    /// Converts this client-visible version id to Ringfort's internal id. Returns `None` if the id cannot refer to any of the
+    /// key's `versions`. `Some` does not prove that the version exists, because it may have been deleted.
     #[must_use]
     pub fn find(&self, versions: &Versions) -> Option<Ballot> {
         match self {
@@ -81,8 +82,9 @@ impl VersionId {
         }
     }
 
-    /// Returns whether the id looks like one that Ringfort did not issue. Its version may still exist, if it was imported, or was
-    /// created while all clocks were far ahead.
+    /// Returns whether the id seems to come from another store: it is not in Ringfort's format, or the time in it is after the
+    /// start of 2200. A version with such an id can exist nonetheless, if it was imported, or was created while all clocks were
+    /// far ahead.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         match self {

@@ -5,12 +5,13 @@ use super::form::encoded_key;
 use percent_encoding::percent_encode_byte;
 use serde::{Deserialize, Serialize};
 
-/// The settings, as set by PutBucketWebsite. Stored in the bucket's record, so adding a field requires a new stored form.
+/// A bucket's website configuration, as set by PutBucketWebsite. This type is serialised into the bucket's metadata, so adding a
+/// field changes the disk format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Website {
-    /// Every request is sent to another host.
+    /// Every request is redirected to another host.
     Elsewhere {
-        /// The host.
+        /// The host to redirect to.
         host: String,
         /// The protocol to redirect to: `http` or `https`. `None` keeps the request's protocol.
         protocol: Option<String>,
@@ -26,7 +27,7 @@ pub enum Website {
     },
 }
 
-/// When a visitor is redirected, and where to.
+/// A redirect rule of a website: the requests that it applies to, and where it sends them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoutingRule {
     /// If set, the rule applies only to keys with this prefix.
@@ -71,9 +72,9 @@ pub struct WebsiteRequest<'a> {
 /// A redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
-    /// The status.
+    /// The HTTP status of the redirect, such as 301.
     pub status: u16,
-    /// The address.
+    /// The URL to redirect to, for the `Location` header.
     pub location: String,
 }
 
@@ -173,7 +174,8 @@ fn redirect(
     ))
 }
 
-/// Encodes only what a URL cannot contain. Delimiters and escapes stay as they are.
+/// Percent-encodes only the bytes that a URL cannot contain. Delimiters such as `/` and `?`, and existing `%XX` escapes, are
+/// kept.
 fn url_text(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut url = String::with_capacity(text.len());

@@ -4,7 +4,7 @@
 
 use ringfort_types::access_list::{AccessList, Grantee, Permission};
 
-/// The requester.
+/// The sender of a request, as far as access control lists (ACLs) distinguish senders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclRequester<'a> {
     /// A requester with an access key of this account.
@@ -27,7 +27,7 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
         Permission::Write,
         &[
             "PutObject",
-            // A writer needs this action to give a new object an ACL.
+            // An upload that sets an ACL on its new object needs `PutObjectAcl` as well as `PutObject`.
             "PutObjectAcl",
             "DeleteObject",
         ],
@@ -63,13 +63,13 @@ pub fn is_by_object(name: &str) -> bool {
     BY_OBJECT.iter().any(|(_, names)| names.contains(&name))
 }
 
-/// The policy actions that a bucket's ACL grants.
+/// Returns the policy actions, such as `ListBucket`, that a bucket's ACL grants to `asker`.
 #[must_use]
 pub fn granted_by_bucket(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_BUCKET, list, asker)
 }
 
-/// The policy actions that an object's ACL grants.
+/// Returns the policy actions, such as `GetObject`, that an object's ACL grants to `asker`.
 #[must_use]
 pub fn granted_by_object(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_OBJECT, list, asker)

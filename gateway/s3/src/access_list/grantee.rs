@@ -19,14 +19,14 @@ static GROUPS: [(Grantee, &str); 3] = [
     ),
 ];
 
-/// The URI that names a group in documents; `None` for an account.
+/// Returns the URI by which S3 identifies a predefined group, such as all users. Returns `None` if the grantee is an account.
 #[must_use]
 pub fn group_uri(grantee: &Grantee) -> Option<&'static str> {
     let found = GROUPS.iter().find(|(group, _)| group == grantee);
     found.map(|(_, uri)| *uri)
 }
 
-/// The grantee identified by `kind` (`id`, `uri` or `emailAddress`), in a header or a document.
+/// Parses one grantee of an ACL, from a header or an XML document. `kind` says what `value` is: `id`, `uri` or `emailAddress`.
 ///
 /// # Errors
 /// `UnresolvableGrantByEmailAddress` for an email address, because accounts have none. `InvalidArgument` for any other invalid

@@ -1,4 +1,4 @@
-//! Access control lists: what a request asks for, and the resulting list
+//! Parses the access control list (ACL) that a request asks for, and builds the ACL to store
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html>).
 
 pub mod allows;
@@ -32,7 +32,7 @@ const GRANTS_MAX: usize = 100;
 pub enum RequestedAcl {
     /// A canned ACL.
     Canned(CannedAcl),
-    /// These grants and no others.
+    /// An explicit list of grants. The ACL gets exactly these, so not even a grant for the owner is added.
     Grants(Vec<Grant>),
 }
 
@@ -69,7 +69,7 @@ impl CannedAcl {
         Self::LogDeliveryWrite,
     ];
 
-    /// S3's name.
+    /// Returns the name of this canned ACL, as it appears in `x-amz-acl`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -84,16 +84,17 @@ impl CannedAcl {
         }
     }
 
-    /// The canned ACL with this name.
+    /// Parses the name of a canned (predefined) ACL, such as `public-read`.
     ///
     /// # Errors
-    /// `InvalidArgument`.
+    /// `InvalidArgument` for an unknown name.
     pub fn parse(name: &str) -> Result<Self, S3Error> {
         let found = Self::ALL.into_iter().find(|known| known.name() == name);
         found.ok_or_else(|| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
     }
 
-    /// Returns the grants of this canned ACL, apart from the owner's full control.
+    /// Returns the grants that are specific to this canned ACL. Every canned ACL also gives the owner full control, but the
+    /// caller adds that grant.
     fn grants(self, bucket_owner: &str) -> Result<Vec<(Grantee, Permission)>, S3Error> {
         let owner = || Grantee::Account(bucket_owner.to_owned());
         Ok(match self {
@@ -154,7 +155,8 @@ impl RequestedAcl {
         }
     }
 
-    /// Returns whether the ACL only gives the owner full control. That is what applies anyway in a bucket with ACLs disabled.
+    /// Returns whether the ACL gives the owner full control and grants nothing else. A bucket with ACLs disabled already behaves
+    /// that way.
     #[must_use]
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
@@ -170,10 +172,11 @@ impl RequestedAcl {
         }
     }
 
-    /// The resulting ACL for a resource that belongs to `owner`, in a bucket that belongs to `bucket_owner`.
+    /// Builds the ACL to store for a bucket or an object that belongs to `owner`. `bucket_owner` is needed for canned ACLs such
+    /// as `bucket-owner-read`.
     ///
     /// # Errors
-    /// `MalformedACLError` for more grants than a list can have; `NotImplemented`.
+    /// `MalformedACLError` for more than 100 grants. `NotImplemented` for the canned ACL `aws-exec-read`.
     pub fn list(&self, owner: &str, bucket_owner: &str) -> Result<AccessList, S3Error> {
         let grants = match self {
             Self::Canned(canned) => {
@@ -221,7 +224,7 @@ impl RequestedAcl {
     }
 }
 
-/// The ACL in one line: a canned ACL's name, or grants such as `read:id=NAME`.
+/// Formats the ACL on one line: a canned ACL's name, or grants such as `read:id=NAME`.
 impl fmt::Display for RequestedAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let grants = match self {
@@ -292,8 +295,9 @@ pub const fn takes_list(operation: Operation) -> bool {
     )
 }
 
-/// Returns the error for setting an ACL in a bucket that has ACLs disabled. Applications that always send an ACL retry without
-/// one on these codes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
+/// Returns the error for setting an ACL in a bucket that has ACLs disabled. The exact error code matters: some applications
+/// always send an ACL, and retry without it when they see one of these codes
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
 #[must_use]
 pub fn no_access_list(operation: Operation) -> S3Error {
     match operation {

@@ -9,14 +9,15 @@ use crate::sha256::Sha256;
 use crate::sigv4::ChunkSigner;
 use bytes::{Buf, Bytes};
 
-/// How the chunks are framed.
+/// The variant of `aws-chunked` that a body uses: whether its chunks are signed, and whether a trailer follows them.
 #[derive(Clone, Debug)]
 pub enum ChunkFraming {
-    /// Signed chunks, and nothing after the last.
+    /// Each chunk is signed, and there is no trailer.
     Signed(ChunkSigner),
-    /// Signed chunks and a signed trailer with this checksum.
+    /// Each chunk is signed, and a signed trailer follows. The second field is the algorithm of the checksum announced for the
+    /// trailer.
     SignedWithTrailer(ChunkSigner, Option<ChecksumAlgorithm>),
-    /// Plain chunks and a trailer with this checksum.
+    /// The chunks are unsigned, and a trailer follows. The field is the algorithm of the checksum announced for the trailer.
     UnsignedWithTrailer(Option<ChecksumAlgorithm>),
 }
 
@@ -28,8 +29,8 @@ pub struct ChunkedDecoder {
     decoded_length: u64,
     decoded: u64,
     chunks_seen: u64,
-    /// The number and size of a signed chunk that was below the minimum size. Only the last chunk with data may be that short, so
-    /// any further data is an error.
+    /// Set to `(chunk number, size)` once a signed chunk was smaller than the minimum. Only the last chunk with data may be that
+    /// short, so any further data is an error.
     short_chunk: Option<(u64, u64)>,
     hasher: Sha256,
 }
@@ -51,7 +52,8 @@ enum State {
     Trailer,
     Done {
         trailers: Trailers,
-        /// The unread part of an optional empty line after the trailer. The client must send the whole line or none of it.
+        /// The bytes that may still follow the trailer. Some clients send an extra empty line there, and this is the part of that
+        /// line which has not arrived yet. A body that ends in the middle of the line is refused.
         rest: &'static [u8],
     },
     Refused(S3Error),
@@ -88,7 +90,8 @@ impl ChunkedDecoder {
         }
     }
 
-    /// Consumes raw bytes and appends the data in them to `data`, without copying it.
+    /// Decodes the next bytes of the body. Appends the contents of the chunks to `data`, without their framing and without
+    /// copying them.
     ///
     /// # Errors
     /// S3's error for a body that is malformed or does not match its headers. Every later call returns the same error.
@@ -111,7 +114,7 @@ impl ChunkedDecoder {
     /// `IncompleteBody` if the body is truncated, or an earlier error.
     pub fn finish(self) -> Result<Trailers, S3Error> {
         match self.state {
-            // The optional empty line must be complete or absent.
+            // An extra empty line may follow the trailer, but the body must not end in the middle of that line.
             State::Done { trailers, rest } if rest.is_empty() || rest == EMPTY_LINE => Ok(trailers),
             State::Refused(error) => Err(error),
             _ => Err(malformed()),
@@ -193,7 +196,8 @@ impl ChunkedDecoder {
             return Ok(());
         }
 
-        // More data follows, so an earlier short chunk was not the last one.
+        // Only the last chunk with data may be below the minimum size. This chunk has data, so an earlier short chunk is an
+        // error.
         if let Some((chunk, size)) = self.short_chunk {
             return Err(S3Error::new(ErrorCode::InvalidChunkSizeError)
                 .with_extra("Chunk", chunk.to_string())

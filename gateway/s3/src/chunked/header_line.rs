@@ -23,7 +23,7 @@ impl ChunkHeader {
         if size.is_empty() || size.len() > SIZE_DIGITS_MAX {
             return Err(malformed());
         }
-        // Sixteen hex digits are 64 bits: no overflow.
+        // The size has at most 16 hex digits, which is 64 bits, so this cannot overflow.
         let size = size.iter().fold(0, |size: u64, digit| {
             (size << 4) | u64::from(hex_value(*digit))
         });

@@ -1,4 +1,5 @@
-//! Tests of valid and invalid `aws-chunked` bodies. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests of valid and invalid `aws-chunked` bodies. A test named `row_N_...` covers row N of the tables in
+//! `docs/internals/hostile-requests.md`.
 
 use super::{ChunkFraming, ChunkedDecoder, Trailers};
 use crate::checksum::{ChecksumAlgorithm, Hasher};
@@ -157,7 +158,8 @@ fn signed_forms_are_read() {
     }
 }
 
-/// The signatures of <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>.
+/// Decodes AWS's example of signed chunks, with the signatures from
+/// <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>.
 #[test]
 fn the_documented_chunks_are_accepted() {
     let mut seed = [0; 32];
@@ -182,7 +184,8 @@ fn the_documented_chunks_are_accepted() {
     );
 }
 
-/// The signatures of <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming-trailers.html>.
+/// Decodes AWS's example of a signed trailer, with the signatures from
+/// <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming-trailers.html>.
 #[test]
 fn the_documented_trailer_is_accepted() {
     let mut seed = [0; 32];
@@ -518,7 +521,8 @@ proptest! {
         let framing = ChunkFraming::SignedWithTrailer(streaming_signer(SEED), CRC32);
         let decoded = decode_in(framing, length, &cut(&body, &cuts));
         match decoded {
-            // A changed body may be accepted only if it differs in case, which hex digits and trailer names ignore.
+            // If the decoder accepts the body, the corruption can at most have changed the case of a letter. That is harmless in
+            // hex digits and in trailer names.
             Ok((data, trailers)) => {
                 prop_assert!(body.eq_ignore_ascii_case(&good));
                 prop_assert_eq!(data, [first, last].concat());

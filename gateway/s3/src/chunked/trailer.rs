@@ -28,7 +28,7 @@ pub(super) struct TrailerSection {
     has_blank: bool,
 }
 
-/// A complete section.
+/// A fully parsed trailer, with its signature and the text that the signature covers.
 pub(super) struct CompleteTrailer {
     pub(super) trailers: Trailers,
     pub(super) canonical: Vec<u8>,
@@ -49,10 +49,10 @@ impl TrailerSection {
         }
     }
 
-    /// Consumes one byte, and returns the section once it is complete.
+    /// Consumes one byte, and returns the parsed trailer once it is complete.
     ///
     /// Some clients end a trailer line with a bare LF and put an empty line before the signature. S3 accepts both, and neither
-    /// can change what is read.
+    /// affects the parsed values.
     pub(super) fn push(&mut self, byte: u8) -> Result<Option<CompleteTrailer>, S3Error> {
         self.bytes_seen += 1;
         if self.bytes_seen > SECTION_BYTES_MAX {

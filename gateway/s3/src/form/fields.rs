@@ -18,9 +18,9 @@ use ringfort_types::id::ObjectKey;
 
 /// The placeholder in field values that is replaced by the uploaded file's name.
 const FILE_NAME: &str = "${filename}";
-/// The most bytes that substituting the file name may add, across all fields.
+/// The maximum number of bytes by which a form's fields may grow in total when `${filename}` is replaced with the file's name.
 const WRITTEN_BYTES_MAX: usize = 64 * 1024;
-/// Fields about the signature.
+/// The form fields that authenticate the upload. They are not converted to headers.
 const OF_SIGNATURE: [&str; 6] = [
     "policy",
     "signature",
@@ -31,8 +31,8 @@ const OF_SIGNATURE: [&str; 6] = [
 ];
 /// The fields that can hold the URL to redirect to after an upload. The first one present is used.
 const REDIRECTS: [&str; 2] = ["success_action_redirect", "redirect"];
-/// The HTTP headers of a form upload that take effect. They only restrict the upload or identify the requester. Other headers do
-/// not, because the signed policy covers only the form's fields.
+/// The HTTP headers that are kept from the request of a form upload. The signed policy covers only the form's fields, so headers
+/// must not decide what is stored. These are safe, because they only restrict the upload or identify the requester.
 const KEPT: [&str; 10] = [
     "host",
     "if-match",
@@ -46,7 +46,7 @@ const KEPT: [&str; 10] = [
     "x-forwarded-proto",
 ];
 
-/// The fields that precede the file, with unique lower-case names.
+/// The fields of an HTML form upload that come before the file. Their names are unique and in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostForm {
     fields: Vec<(String, String)>,
@@ -65,7 +65,7 @@ pub enum SuccessAction {
 
 impl PostForm {
     pub(super) fn new(sent: Vec<(String, String)>, file_name: &str) -> Result<Self, S3Error> {
-        // Some browsers send the whole path.
+        // Keep only the last component of the file name, because some browsers send the file's whole path.
         let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
         let encoded_name = encoded_key(file_name);
 
@@ -126,7 +126,8 @@ impl PostForm {
         object_key(key.ok_or_else(|| missing("key"))?.to_owned())
     }
 
-    /// The headers of an equivalent PutObject. `request` holds the headers that the form was sent with.
+    /// Converts the form's fields to the headers of an equivalent PutObject. `request` holds the HTTP headers that the form was
+    /// sent with.
     ///
     /// # Errors
     /// `InvalidArgument` for a field that is not a valid header, is not allowed in a form, or contradicts another value. Invalid
@@ -208,8 +209,11 @@ fn is_restriction(name: &str) -> bool {
     CONDITIONS.contains(&name) || name == "x-amz-expected-bucket-owner"
 }
 
-/// Refuses an HTTP header that asks for protection, such as encryption or a lock, unless a form field has the same value. The
-/// signed policy does not cover headers, so the header alone would silently have no effect.
+/// Refuses a form upload that asks for protection, such as encryption or a lock, in an HTTP header but not in a form field with
+/// the same value.
+///
+/// Form uploads ignore such headers, because the signed policy does not cover them. Without this check, the object would silently
+/// be stored unprotected.
 fn refuse_lost_protection(request: &HeaderMap, effective: &HeaderMap) -> Result<(), S3Error> {
     for (name, value) in request {
         let feature = name.as_str().strip_prefix("x-amz-");
@@ -225,8 +229,8 @@ fn refuse_lost_protection(request: &HeaderMap, effective: &HeaderMap) -> Result<
     Ok(())
 }
 
-/// Returns whether a field may be repeated. If so, its values are joined with commas, as on S3. Fields that control the upload
-/// may not.
+/// Returns whether a form may have several fields called `name`. Their values are then joined with commas, as on S3. Fields that
+/// control the upload, such as `acl`, may appear only once.
 fn may_repeat(name: &str) -> bool {
     const SINGLE: [&str; 7] = [
         "acl",

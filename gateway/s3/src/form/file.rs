@@ -10,11 +10,11 @@ use memchr::memrchr;
 /// The maximum number of bytes after the file. Browsers may send more fields there, such as the submit button, which S3 ignores.
 pub const BEHIND_BYTES_MAX: usize = 20 * 1024;
 
-/// Reads the part of the body that follows the fields.
+/// Extracts the uploaded file from a form's body, starting where the form's fields end.
 pub struct FileReader {
     delimiter: Finder<'static>,
-    /// The length of the partial delimiter at the end of the input so far. Those bytes belong to the file if the rest of the
-    /// delimiter does not follow.
+    /// The number of bytes held back from the end of the previous input, because they look like the start of the delimiter. If
+    /// the rest of the delimiter does not follow, they are passed on as part of the file.
     held: usize,
     /// Tracks the input after the file's closing delimiter. `None` until that delimiter has arrived.
     behind: Option<TrailingState>,
@@ -64,7 +64,8 @@ impl FileReader {
                 self.held += same;
                 return Ok(());
             }
-            // The delimiter's first byte occurs only once in it, so no other delimiter can start within the held bytes.
+            // The bytes that were held back are not a delimiter after all, so pass them on as file data. No delimiter can start
+            // in the middle of them, because they contain CR, a delimiter's first byte, only at their start.
             data.push(Bytes::copy_from_slice(&delimiter[..self.held]));
             self.held = 0;
         }

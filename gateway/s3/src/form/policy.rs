@@ -1,5 +1,5 @@
-//! The policy of a form: when it expires, and what the fields may be
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
+//! Parses and checks the signed policy of a form upload. The policy says when the form expires, and which values its fields may
+//! have (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
 
 use super::fields::PostForm;
 use super::policy_syntax::to_strict_json;
@@ -37,10 +37,10 @@ struct Document {
     conditions: Option<Vec<Value>>,
 }
 
-/// The fields that a form may have even if its policy has no condition for them. Checksum fields are exempt too, because they can
-/// only cause an upload to be refused.
+/// The fields that a form may have even if its policy has no condition for them. Checksum fields are exempt too, because adding a
+/// checksum can make an upload fail, but cannot change the file.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
-/// The field whose value `starts-with` treats as a comma-separated list.
+/// The form field whose value is treated as a comma-separated list when a policy's `starts-with` condition is checked.
 const LISTS: &str = "content-type";
 
 impl PostPolicy {
@@ -124,7 +124,7 @@ impl PostPolicy {
             return Err(denied("Policy expired."));
         }
 
-        // The bucket is the one that the form was sent to, whatever a field says.
+        // Check conditions on `bucket` against the bucket that the request addresses, and not against a form field of that name.
         let value_of = |name: &str| match name {
             "bucket" => Some(bucket),
             _ => form.get(name),

@@ -1,6 +1,8 @@
-//! The syntax of a form's policy. S3 documents three things that JSON lacks: a trailing comma, and the escapes `\$` and `\v`.
+//! Converts the policy of a form upload to strict JSON. S3 documents three additions to JSON in policies: trailing commas, and
+//! the escapes `\$` and `\v`.
 
-/// Rewrites a policy as strict JSON. Anything else that is invalid stays invalid.
+/// Rewrites S3's additions to JSON (trailing commas, `\$` and `\v`) as strict JSON. Other syntax errors are left for the JSON
+/// parser to report.
 pub(super) fn to_strict_json(policy: &[u8]) -> Vec<u8> {
     let mut json = Vec::with_capacity(policy.len());
     let mut bytes = policy.iter().copied();

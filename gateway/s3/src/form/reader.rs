@@ -1,4 +1,4 @@
-//! The front of a form's body: its fields, up to the first byte of the file (RFC 7578).
+//! Parses the fields at the start of a `multipart/form-data` body (RFC 7578), and stops at the first byte of the uploaded file.
 
 use super::fields::PostForm;
 use super::malformed;
@@ -9,7 +9,7 @@ use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use memchr::memmem;
 
-/// S3's limit on the bytes before the file.
+/// S3's limit on the size of everything that precedes the file in a form upload.
 const FIELDS_BYTES_MAX: usize = 20 * 1024;
 /// The maximum length of a multipart boundary (RFC 2046, 5.1.1).
 const BOUNDARY_BYTES_MAX: usize = 70;
@@ -70,7 +70,7 @@ enum FormToken {
     Part,
     /// The headers of a part.
     Head,
-    /// The value of this field.
+    /// The value of the form field with this name.
     Value(String),
 }
 

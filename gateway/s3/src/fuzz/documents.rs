@@ -1,4 +1,5 @@
-//! XML documents. A setting that was accepted must read back the same from the document that a GET returns.
+//! Fuzzes the XML parsers. If a parser accepts a setting, writing the setting as XML and parsing it again must give the same
+//! value.
 
 use super::{NOW_MS, checked};
 use crate::error::S3Error;

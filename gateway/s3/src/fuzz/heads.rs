@@ -1,4 +1,4 @@
-//! Request lines, signatures, headers and parameters.
+//! Fuzzes the parsers of request lines, signatures, headers and query parameters.
 
 use super::documents::CORS;
 use super::{NOW_MS, checked};
@@ -240,7 +240,8 @@ fn fuzz_preflights() {
     });
 }
 
-/// Whatever a client writes, the address that the trusted proxy appends is the one that counts.
+/// Checks that a client cannot forge its address. Whatever it puts into a forwarding header, the gateway must use the address
+/// that the trusted proxy appends.
 #[test]
 fn fuzz_forwarded_headers() {
     let trusted = ["10.0.0.0/8".parse().unwrap()];

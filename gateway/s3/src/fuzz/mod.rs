@@ -14,7 +14,8 @@ use quick_xml::events::Event;
 /// 2013-05-24, when the test client signs its requests.
 const NOW_MS: u64 = 1_369_353_600_000;
 
-/// Checks that an error blames the client, and that its document is well-formed whatever it quotes.
+/// Returns `result` unchanged. If it is an error, asserts that its status is 4xx or 501, and that its XML is well-formed even if
+/// it quotes the fuzzed input.
 fn checked<T>(result: Result<T, S3Error>) -> Result<T, S3Error> {
     result.inspect_err(|error| {
         assert!(matches!(error.status(), 400..=499 | 501), "{error}");

@@ -1,4 +1,4 @@
-//! Policy documents, and the values from requests that their conditions parse.
+//! Fuzzes the parser of access policies, and the parsing of the request values that policy conditions test.
 
 use ringfort_fuzz::fuzz_text;
 use ringfort_policy::{Caller, Context, Policy, Request, Who};

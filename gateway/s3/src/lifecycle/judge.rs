@@ -13,7 +13,7 @@ pub struct LifecycleDay {
 }
 
 impl LifecycleDay {
-    /// Days of this length.
+    /// Defines a day, for the purposes of lifecycle rules, as `length`. The minimum is one millisecond.
     #[must_use]
     pub fn lasting(length: Duration) -> Self {
         let ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
@@ -46,7 +46,7 @@ pub struct RuleSubject<'a> {
 }
 
 impl<'a> RuleSubject<'a> {
-    /// A delete marker.
+    /// Describes a delete marker at `key` for a rule's filter. A marker has size 0 and no tags.
     #[must_use]
     pub fn marker(key: &'a str) -> Self {
         static NO_TAGS: Tags = Tags::new();
@@ -58,10 +58,11 @@ impl<'a> RuleSubject<'a> {
     }
 }
 
-/// An older version's position relative to the newer ones.
+/// What lifecycle rules need to know about a noncurrent version: when it was replaced, and how many noncurrent versions are
+/// newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentPosition {
-    /// When its successor was created, which made this version noncurrent.
+    /// The time at which this version became noncurrent, which is when the next newer version was created.
     pub since_ms: u64,
     /// How many noncurrent versions are newer than this one.
     pub newer: u32,
@@ -77,8 +78,10 @@ impl NoncurrentPosition {
         }
     }
 
-    /// Returns the position of the next older version. `made_ms` is when the version at this position was created, and `stays`
-    /// says whether it is kept. Only kept versions count as newer versions.
+    /// Steps from this version to the next older version of the same key.
+    ///
+    /// `made_ms` is this version's creation time, which is when the older one became noncurrent. `stays` is `false` if this
+    /// version is being removed. It then does not add to the older version's `newer` count.
     #[must_use]
     pub fn next(self, made_ms: u64, stays: bool) -> Self {
         Self {
@@ -88,12 +91,12 @@ impl NoncurrentPosition {
     }
 }
 
-/// When something expires, and by which rule.
+/// The time at which a lifecycle rule acts on a version or an upload, together with that rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScheduledExpiry<'a> {
-    /// Milliseconds since 1970.
+    /// When the rule's action is due, in milliseconds since 1970.
     pub at_ms: u64,
-    /// The rule.
+    /// The lifecycle rule that causes the action.
     pub rule: &'a Rule,
 }
 
@@ -197,8 +200,8 @@ impl Lifecycle {
         rules.any(|rule| !rule.filter.tags.is_empty() && rule.filter.covers_key(key))
     }
 
-    /// Returns the sorted key prefixes of the enabled rules that satisfy `has_effect`. A prefix that a shorter one covers is left
-    /// out.
+    /// Returns the sorted key prefixes of the enabled rules that satisfy `has_effect`. Redundant prefixes are left out:
+    /// `logs/old/` is dropped if `logs/` is in the list.
     #[must_use]
     pub fn prefixes(&self, has_effect: impl Fn(&Rule) -> bool) -> Vec<&str> {
         let rules = self.enabled().filter(|rule| has_effect(rule));

@@ -147,7 +147,7 @@ fn an_older_version_goes_by_its_age_as_such_and_by_how_many_are_newer() {
     assert_eq!(expires(newest), None);
     let second = newest.next(at("2026-01-03T01:00:00Z"), true);
     assert_eq!(expires(second), Some(("r", at("2026-01-06T00:00:00Z"))));
-    // A version that is itself removed does not count as a newer version.
+    // If the newest noncurrent version is being removed, the next one becomes the one noncurrent version that the rule keeps.
     assert_eq!(expires(newest.next(0, false)), None);
 }
 
@@ -207,7 +207,8 @@ proptest::proptest! {
         proptest::prop_assert_eq!(stay, count.min(kept));
     }
 
-    /// An object never expires earlier with its real tags than was predicted without knowing them.
+    /// An expiry time that is computed without knowing the object's tags must be a lower bound. With the real tags, the object
+    /// expires at the same time or later.
     #[test]
     fn unknown_tags_hide_nothing(has in proptest::bool::ANY, days in 1_u32..5) {
         let tag = ("a".to_owned(), "1".to_owned());

@@ -1,4 +1,4 @@
-//! A bucket's lifecycle rules: which objects they are for, and when these expire or change their class
+//! A bucket's lifecycle rules: they select objects, and say when those objects expire or move to another storage class
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/intro-lifecycle-rules.html>).
 //!
 //! This module does no IO. The caller supplies the versions, the length of a day and the current time.
@@ -15,13 +15,13 @@ use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// All rules of a bucket, as set by PutBucketLifecycleConfiguration. Stored in the bucket's record, so adding a field requires a
-/// new stored form.
+/// A bucket's lifecycle rules, as set by PutBucketLifecycleConfiguration. This type is serialised into the bucket's metadata, so
+/// adding a field changes the disk format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
     /// The rules, in the order of the document.
     pub rules: Vec<Rule>,
-    /// Which objects are too small for transitions.
+    /// The default minimum size that an object needs for a rule to move it to another storage class.
     pub smallest: TransitionMinimumSize,
 }
 
@@ -35,7 +35,7 @@ pub enum TransitionMinimumSize {
     VariesByStorageClass,
 }
 
-/// One rule.
+/// One lifecycle rule: a filter that selects objects, and the actions to take on them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
     /// The rule's id, which is unique in the bucket.
@@ -48,9 +48,10 @@ pub struct Rule {
     pub expiration: Option<Expiration>,
     /// When older versions are removed.
     pub older: Option<NoncurrentExpiration>,
-    /// An upload is aborted this many days after its creation.
+    /// The number of days after its start at which an incomplete multipart upload is aborted.
     pub abort_days: Option<u32>,
-    /// The rule's moves to other storage classes. They are stored separately: see [`Lifecycle::encode_transitions`].
+    /// When the rule moves versions to other storage classes. This field is not serialised with the rest of the rule: see
+    /// [`Lifecycle::encode_transitions`].
     #[serde(skip)]
     pub transitions: Vec<Transition>,
 }
@@ -58,7 +59,7 @@ pub struct Rule {
 /// Which objects a rule applies to: those that meet all of these conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
-    /// Where the conditions appear in the document.
+    /// Which XML element held these conditions, so that they can be written back in the same form.
     pub place: FilterPlace,
     /// The key's prefix.
     pub prefix: Option<String>,
@@ -70,7 +71,8 @@ pub struct Filter {
     pub size_below: Option<u64>,
 }
 
-/// Where a rule's conditions appear in the document. Clients expect to read back what they set.
+/// The XML element that holds a rule's filter conditions. It is remembered because clients expect to read a rule back in the form
+/// in which they sent it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilterPlace {
     /// Directly inside `<Filter>`, which allows at most one condition.
@@ -78,27 +80,29 @@ pub enum FilterPlace {
     Filter,
     /// Inside `<Filter><And>`.
     And,
-    /// A prefix in the rule itself, as in the first version of the API.
+    /// A `<Prefix>` directly inside `<Rule>`, without a `<Filter>`. This is S3's older syntax.
     Rule,
 }
 
-/// When the newest version expires. In a bucket with versions, a delete marker takes its place.
+/// When a lifecycle rule expires the current version of a key. In a versioned bucket, expiring adds a delete marker as the new
+/// current version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
     /// The version expires this many days after it was created.
     Days(u32),
     /// Every matching version is expired from this time on, in milliseconds since 1970.
     From(u64),
-    /// Objects never expire. If `true`, a delete marker expires as soon as it is its key's only version.
+    /// S3's `ExpiredObjectDeleteMarker`, which does not expire objects. If it is `true`, a delete marker is removed once it is
+    /// the only version of its key.
     LoneMarker(bool),
 }
 
-/// A noncurrent version is removed once both conditions hold.
+/// When a lifecycle rule removes a noncurrent version. The conditions in `days` and `newer` must both hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentExpiration {
-    /// The version must have been replaced at least this many days ago.
+    /// The minimum number of days since a newer version replaced this one.
     pub days: u32,
-    /// The key must have at least this many newer noncurrent versions.
+    /// If set, the number of noncurrent versions to keep for each key, whatever their age. The newest ones are kept.
     pub newer: Option<u32>,
 }
 
@@ -163,10 +167,11 @@ impl Lifecycle {
         Ok(self)
     }
 
-    /// Reuses ids from `before`, so that setting the same document twice changes nothing.
+    /// Gives unchanged rules the ids that they had in `before`, the bucket's previous rules. A rule that is sent without an id
+    /// gets a generated one, so sending the same document twice would otherwise change the ids.
     ///
-    /// `made` holds the ids that were just generated for rules without one. Such a rule gets its previous id back if `before` has
-    /// an identical rule at the same position.
+    /// `made` holds the ids that were just generated. Each is replaced by the old id if `before` has an otherwise identical rule
+    /// at the same position, and the client has not given that id to another rule.
     pub fn keep_ids(&mut self, before: &Self, made: &BTreeSet<String>) {
         let given = self.rules.iter().map(|rule| &rule.id);
         let given: BTreeSet<String> = given.filter(|id| !made.contains(*id)).cloned().collect();

@@ -1,7 +1,8 @@
-//! When a version moves to another storage class
+//! Computes when lifecycle rules move a version to another storage class
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/lifecycle-transition-general-considerations.html>).
 //!
-//! Versions only move to colder classes. Of several transitions that are due, the coldest wins.
+//! Versions only move to colder classes, which are those meant for rarer access. If several transitions are due, the one to the
+//! coldest class wins.
 
 use super::{
     Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleSubject, ScheduledExpiry,
@@ -11,7 +12,8 @@ use ringfort_types::extensions::encode;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
-/// The storage classes that a transition can move to, from warmest to coldest. Any other class counts as warmer than these.
+/// The storage classes that a transition can move to, from warmest (for frequent access) to coldest (for archives). Any other
+/// class counts as warmer than these.
 pub const TRANSITION_CLASSES: [&str; 6] = [
     "STANDARD_IA",
     "INTELLIGENT_TIERING",
@@ -22,27 +24,28 @@ pub const TRANSITION_CLASSES: [&str; 6] = [
 ];
 const SIZE_MIN_BYTES: u64 = 128 * 1024;
 
-/// A `Transition` or `NoncurrentVersionTransition`.
+/// A lifecycle action that moves versions to another storage class: S3's `Transition` or `NoncurrentVersionTransition`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {
-    /// Which versions move, and when.
+    /// When the transition is due, and whether it applies to current or to noncurrent versions.
     pub time: TransitionTime,
     /// The storage class that the versions move to.
     pub class: String,
 }
 
-/// When a transition is due. The variants are stored by position, so do not reorder them.
+/// When a transition is due. The variants are serialised by their index, so do not reorder them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransitionTime {
-    /// The current version moves this many days after it was created.
+    /// The current version changes its storage class this many days after it was created.
     Days(u32),
-    /// The current version moves from this time on, in milliseconds since 1970.
+    /// Current versions change their storage class once this date is reached. It is in milliseconds since 1970.
     From(u64),
-    /// A noncurrent version moves once both conditions hold.
+    /// A noncurrent version changes its storage class once the conditions in `days` and `newer` both hold.
     Noncurrent {
-        /// The version must have been replaced at least this many days ago.
+        /// The minimum number of days since a newer version replaced this one.
         days: u32,
-        /// The key must have at least this many newer noncurrent versions.
+        /// If set, the number of noncurrent versions of each key that stay in their class, whatever their age. The newest ones
+        /// stay.
         newer: Option<u32>,
     },
 }
@@ -73,7 +76,8 @@ impl Transition {
         }
     }
 
-    /// Returns whether the transition leads to a colder class than `class`. Versions only move to colder classes.
+    /// Returns whether the transition leads to a storage class that is colder (meant for rarer access) than `class`. Versions
+    /// only move to colder classes.
     #[must_use]
     pub fn is_colder_than(&self, class: &str) -> bool {
         coldness(&self.class) > coldness(class)
@@ -95,8 +99,9 @@ impl Transition {
 }
 
 impl Lifecycle {
-    /// Returns the classes that a version now in `class` will move to, in order, each with its time and rule. If several
-    /// transitions are already due at `now_ms`, only the coldest of them is included.
+    /// Returns the schedule of storage class changes for a version that is now in `class`. Each entry has the new class, the due
+    /// time and the rule, and the entries are in time order. If several changes are already due at `now_ms`, the version skips
+    /// straight to the coldest of those classes.
     #[must_use]
     pub fn transitions(
         &self,
@@ -137,8 +142,10 @@ impl Lifecycle {
         self.rules.iter().any(|rule| !rule.transitions.is_empty())
     }
 
-    /// Encodes the transitions of all rules, or returns `None` if there are none. They are stored apart from the rules, in their
-    /// own extension of the bucket's record, because they need a higher feature level (a newer storage format).
+    /// Serialises the storage class transitions of all rules, or returns `None` if there are none.
+    ///
+    /// Transitions are stored in their own entry of the bucket's metadata, apart from the rest of the rules. They need a newer
+    /// storage format (a higher feature level) than the rules do.
     #[must_use]
     pub fn encode_transitions(&self) -> Option<Vec<u8>> {
         let lists: Vec<_> = self.rules.iter().map(|rule| &rule.transitions).collect();

@@ -3,8 +3,8 @@
 //! Data passes through in order, without being copied, and memory use is bounded. The data must not be trusted until `finish`
 //! succeeds, which requires the length, signatures, SHA-256, `Content-MD5` and checksum to match the request.
 //!
-//! The caller does the network IO. MD5 is the slowest digest, so the caller may also borrow its state and compute it on another
-//! thread.
+//! The caller does the network IO. MD5 is the slowest digest, so the caller may take the MD5 hasher out of the reader and run it
+//! on another thread.
 
 mod length;
 mod reader;

@@ -80,7 +80,8 @@ impl PayloadReader {
         })
     }
 
-    /// A reader for `length` bytes without framing or expected digests, such as the source of a copy.
+    /// Creates a reader for `length` plain bytes, such as the source object of a copy request. It computes their digests, but has
+    /// no expected values to compare them with.
     #[must_use]
     pub fn plain(length: u64, checksum: ChecksumAlgorithm) -> Self {
         let checksums = RequestChecksums::default();
@@ -126,7 +127,8 @@ impl PayloadReader {
         &self.checksums
     }
 
-    /// Consumes raw bytes and appends the data in them to `data`. The data is unverified until `finish` succeeds.
+    /// Decodes the next bytes of the body, and appends them to `data` without any chunk framing. The data is unverified until
+    /// `finish` succeeds.
     ///
     /// # Errors
     /// S3's error for a body that is malformed or does not match its headers. `data` is then unchanged, and every later call

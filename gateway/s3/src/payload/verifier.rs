@@ -7,12 +7,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringfort_md5::Md5;
 
-/// The expectations that a body must meet.
+/// The length and the digests that a request declares for its body, and against which the body is verified.
 #[derive(Clone, Debug)]
 pub struct BodyExpectation {
     /// The announced length of the data, in bytes.
     pub length: u64,
-    /// The SHA-256 that was signed.
+    /// The body's expected SHA-256 from `x-amz-content-sha256`, if that header holds a hash.
     pub sha256: Option<[u8; 32]>,
     /// The checksums that the request's headers declare.
     pub checksums: RequestChecksums,
@@ -34,13 +34,14 @@ pub struct BodyDigests {
     pub md5: [u8; 16],
     /// The length of the data, in bytes.
     pub size: u64,
-    /// The checksum that the client chose, else the default.
+    /// The body's checksum, computed with the algorithm that the client chose, or otherwise with the default algorithm.
     pub checksum: Option<ChecksumValue>,
     /// The body's CRC-64/NVME. It is set if `checksum` uses that algorithm, or if [`BodyVerifier::compute_crc64`] was called.
     pub crc64: Option<[u8; 8]>,
 }
 
-/// Consumes data and verifies it. Always computes the MD5, everything else only on request.
+/// Hashes a request's body as it arrives, and checks its length and digests at the end. The MD5 is always computed, and other
+/// digests only if they are asked for.
 pub struct BodyVerifier {
     expectation: BodyExpectation,
     size: u64,
@@ -89,15 +90,15 @@ impl BodyVerifier {
         self.md5.take()
     }
 
-    /// Takes back the MD5 that was lent.
+    /// Takes back the MD5 hasher that `lend_md5` handed to the caller.
     pub const fn return_md5(&mut self, md5: Md5) {
         self.md5 = Some(md5);
     }
 
-    /// Consumes more data.
+    /// Hashes the next bytes of the body.
     ///
     /// # Errors
-    /// `IncompleteBody` once there is more than announced.
+    /// `IncompleteBody` if the body exceeds its announced length.
     pub fn update(&mut self, data: &[u8]) -> Result<(), S3Error> {
         self.size = u64::try_from(data.len())
             .ok()
@@ -163,7 +164,8 @@ impl BodyVerifier {
                 .with_extra("CalculatedDigest", BASE64.encode(md5)));
         }
 
-        // An MD5 checksum reuses the digest for the ETag, and a SHA-256 checksum reuses the digest for the signature.
+        // Avoid hashing twice. If the checksum algorithm is MD5 or SHA-256, reuse the digest that was computed for the ETag or
+        // for the signature.
         let checksum = match expectation.checksum_algorithm() {
             Some(ChecksumAlgorithm::Md5) => ChecksumValue::from_bytes(ChecksumAlgorithm::Md5, md5),
             Some(ChecksumAlgorithm::Sha256) if sha256.is_some() => sha256,

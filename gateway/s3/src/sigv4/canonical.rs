@@ -47,8 +47,8 @@ pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
     }
 }
 
-/// Builds the canonical request. The result is bytes, because header values need not be UTF-8. A signed header that is
-/// [missing](is_missing) gets an empty value.
+/// Builds the canonical request: the standardised text of a request from which its signature is computed. The result is bytes,
+/// because header values need not be UTF-8. A signed header that is [missing](is_missing) gets an empty value.
 pub(super) fn canonical_request(
     method: &http::Method,
     path: &[u8],
@@ -83,7 +83,8 @@ pub(super) fn canonical_request(
     bytes
 }
 
-/// Returns whether a signed header is absent and its value cannot be inferred.
+/// Returns whether a header that the client signed is absent, and its value cannot be inferred. For example, a proxy may remove
+/// `Expect`, but that header does not count as missing, because it can only have been `100-continue`.
 pub(super) fn is_missing(name: &HeaderName, headers: &HeaderMap) -> bool {
     !headers.contains_key(name) && implied_value(name, headers).is_none()
 }

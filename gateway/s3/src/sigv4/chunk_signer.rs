@@ -95,7 +95,7 @@ impl ChunkSigner {
     }
 }
 
-/// Whether `signature` is the key's signature of the text; compared in constant time.
+/// Returns whether `signature` is the HMAC of `text` under `key`. The comparison takes constant time.
 pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool {
     key.sign(text.as_bytes()).ct_eq(signature).into()
 }

@@ -114,13 +114,14 @@ impl FormAuth {
         &self.access_key_id
     }
 
-    /// The token that comes with temporary credentials. The policy covers it, like every other field.
+    /// Returns the session token, if the form uses temporary credentials. Like other form fields, the token is covered by the
+    /// signed policy.
     #[must_use]
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
     }
 
-    /// The policy as it was signed.
+    /// Returns the form's policy in base64, which is the exact text that the client signed.
     #[must_use]
     pub fn policy(&self) -> &str {
         &self.policy
@@ -131,7 +132,8 @@ impl Verifier {
     /// Verifies a form's signature. Does not evaluate its policy.
     ///
     /// # Errors
-    /// `SignatureDoesNotMatch`; `InvalidArgument` for another region, `InvalidRequest` for a version that is not allowed.
+    /// `SignatureDoesNotMatch` for a wrong signature. `InvalidArgument` if the form is signed for another region.
+    /// `InvalidRequest` if it uses Signature Version 2, and that is disabled.
     pub fn verify_form(&self, auth: &FormAuth, secret: &str) -> Result<VerifiedRequest, S3Error> {
         let refusal = || mismatch(&auth.access_key_id, auth.policy.as_bytes(), &auth.signature);
         match &auth.scope {

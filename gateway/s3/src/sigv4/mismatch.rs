@@ -1,7 +1,7 @@
 //! Builds `SignatureDoesNotMatch` errors. They show the text that the server signed, so that a client can compare it with its
 //! own.
 //!
-//! Errors end up in logs and bug reports, so the credentials and keys in a request are not repeated.
+//! Errors end up in logs and bug reports, so the request's credentials and encryption keys are redacted.
 
 use super::canonical::is_missing;
 use super::parse::SignatureClaim;
@@ -14,7 +14,7 @@ const SHOWN_BYTES_MAX: usize = 8 * 1024;
 
 /// The headers and query parameters whose values are redacted in errors.
 ///
-/// Cookies are included because browsers send the console's session cookie to every port of the host. A script served from an
+/// Cookies are included because browsers send the web console's session cookie to every port of the host. A script served from an
 /// object could otherwise read that cookie from an error.
 const SECRETS: [&str; 6] = [
     "authorization",
@@ -81,7 +81,8 @@ fn likely_cause(claim: &SignatureClaim, headers: &HeaderMap) -> Option<String> {
     })
 }
 
-/// Prepares a signed text for an error: truncates it, and redacts secrets in header lines (`name:value`) and queries (`a=b&c=d`).
+/// Makes the text that a signature covers safe to show in an error. Truncates the text, and redacts secrets in header lines
+/// (`name:value`) and queries (`a=b&c=d`).
 fn shown(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES_MAX)]);
     let lines = text.split('\n').map(|line| {

@@ -232,8 +232,8 @@ impl<'a> HeaderFields<'a> {
 }
 
 fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Error> {
-    // Refuse repeated parameters. Otherwise a second `X-Amz-Expires` could revive an expired URL, if two checks read different
-    // copies.
+    // Refuse repeated parameters. Otherwise a second `X-Amz-Expires` could revive an expired URL, if the signature check read one
+    // value and the expiry check the other.
     if query.has_repeated_amz_parameter() {
         return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
     }
@@ -336,7 +336,7 @@ fn signed_headers(text: &str) -> Result<Vec<HeaderName>, &'static str> {
 
 fn signed_header(name: &str) -> Result<HeaderName, &'static str> {
     match name {
-        // Nearly every request signs these, and a constant needs no allocation.
+        // Nearly every request signs these three headers. Using constants for their names avoids allocating.
         "host" => Ok(HOST),
         "x-amz-content-sha256" => Ok(CONTENT_SHA256),
         "x-amz-date" => Ok(AMZ_DATE),

@@ -29,7 +29,7 @@ pub enum PayloadMode {
     Hash([u8; 32]),
     /// Plain bytes that the signature does not cover.
     Unsigned,
-    /// The file of a form, whose length is known only at its end.
+    /// The body is the file of a form upload. Its length is not announced, but must be within these limits.
     File(FileSize),
     /// `aws-chunked`, each chunk signed.
     StreamingSigned(ChunkSigner),
@@ -76,7 +76,8 @@ impl PayloadClaim {
         }
     }
 
-    /// Creates the claim from a body's computed SHA-256, instead of from a header.
+    /// Creates the value that `x-amz-content-sha256` would have for a body with this SHA-256. This is for requests that do not
+    /// send the header.
     pub(super) fn hash(hash: [u8; 32]) -> Self {
         Self {
             text: hex::encode(hash),

@@ -9,7 +9,7 @@ use crate::error::{ErrorCode, S3Error};
 /// The parameters of a request line, decoded, in the order sent.
 pub(super) struct Query(Vec<(Vec<u8>, Vec<u8>)>, ValueOrder);
 
-/// How the values of a repeated parameter are signed.
+/// The order in which the values of a repeated query parameter appear in the signed text.
 #[derive(Clone, Copy)]
 enum ValueOrder {
     Sorted,
@@ -73,8 +73,10 @@ impl Query {
         names.windows(2).any(|pair| pair[0] == pair[1])
     }
 
-    /// Returns a copy of the query whose canonical form leaves the values of repeated parameters unsorted, as MinIO's clients
-    /// sign them. Returns `None` unless the request is for MinIO's admin API or listens for events.
+    /// Returns a clone of the query that keeps the values of a repeated parameter in the order sent when the signature is
+    /// computed. AWS's clients sort those values, but MinIO's do not.
+    ///
+    /// This applies only to MinIO's admin API and to requests that listen for events. Returns `None` for all others.
     pub(super) fn with_unsorted_lists(&self, service: Service) -> Option<Self> {
         let has_lists = service == Service::MinioAdmin || self.get(crate::query::EVENTS).is_some();
         has_lists.then(|| Self(self.0.clone(), ValueOrder::AsSent))

@@ -1,4 +1,4 @@
-//! The time a request claims to have been signed at.
+//! Parses and formats the time at which a client says that it signed a request.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -35,7 +35,8 @@ impl RequestTime {
         })
     }
 
-    /// The time of a request with an `Authorization` header: `x-amz-date`, else `Date`.
+    /// Reads the signing time from `x-amz-date`, or from `Date` if that is absent. This is for requests with an `Authorization`
+    /// header.
     pub(super) fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let mut amz_dates = headers.get_all(AMZ_DATE).iter();
         if let Some(value) = amz_dates.next() {
@@ -51,7 +52,8 @@ impl RequestTime {
         Self::parse_date(text)
     }
 
-    /// Reads a `Date` header. s3cmd and botocore write the zone as a number.
+    /// Parses a `Date` header. Also accepts `+0000` and `-0000` for `GMT`, because s3cmd and botocore write the time zone as a
+    /// number.
     pub(super) fn parse_date(text: &str) -> Option<Self> {
         Self::parse_basic(text).or_else(|| {
             let text = text.replace("+0000", "GMT").replace("-0000", "GMT");
@@ -77,7 +79,7 @@ impl RequestTime {
         }
     }
 
-    /// Seconds since 1970, negative before.
+    /// Returns the time in seconds since 1970. It is negative for earlier times.
     pub(super) const fn unix_s(&self) -> i64 {
         self.unix_s
     }

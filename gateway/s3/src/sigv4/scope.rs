@@ -9,7 +9,7 @@ pub enum Service {
     Iam,
     /// Temporary credentials.
     Sts,
-    /// MinIO's admin API, whose clients sign for `s3`, mostly without a region.
+    /// MinIO's admin API. Its clients put the service name `s3` into their signatures, and most leave the region empty.
     MinioAdmin,
 }
 
@@ -25,8 +25,8 @@ impl Service {
     }
 }
 
-/// A well-formed credential. Invariants: the service is the expected one, the day has eight digits, nothing is empty
-/// but the region.
+/// The parsed `Credential` field of a signature: `access-key-id/day/region/service/aws4_request`. Parsing guarantees that the
+/// service is the expected one, and that the day has eight digits. Only the region may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Credential {
     pub(super) access_key_id: String,
@@ -85,7 +85,7 @@ impl Credential {
         })
     }
 
-    /// The scope as it appears in a string to sign.
+    /// Returns the credential scope, `day/region/service/aws4_request`, which is part of the signed text.
     pub(super) fn scope(&self) -> String {
         let day = self.day.as_str();
         let region = self.region.as_str();

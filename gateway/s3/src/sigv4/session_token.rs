@@ -1,4 +1,4 @@
-//! The token in requests with temporary credentials.
+//! Reads the session token that a request with temporary credentials carries.
 
 use super::query::Query;
 use crate::error::{ErrorCode, S3Error};
@@ -6,11 +6,11 @@ use http::request::Parts;
 
 pub(super) const HEADER: &str = "x-amz-security-token";
 
-/// The session token of a signed request, from its header or its query. An empty one counts as absent: some SDKs send whatever is
-/// in the environment.
+/// Returns a signed request's session token, from its headers or its query. An empty token counts as absent, because some SDKs
+/// send the value of their environment variable even if it is empty.
 ///
 /// # Errors
-/// `InvalidToken` if there are two, or one that is not text.
+/// `InvalidToken` if the request has two tokens, or the token is not valid text.
 pub fn session_token(parts: &Parts) -> Result<Option<String>, S3Error> {
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let headers = parts.headers.get_all(HEADER).iter();

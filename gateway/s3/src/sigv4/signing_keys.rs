@@ -1,4 +1,5 @@
-//! The keys that requests are signed with: one for each secret, day, region and service.
+//! Derives and caches signing keys. Signature Version 4 does not sign with the secret itself, but with a key that is derived from
+//! the secret, the day, the region and the service.
 
 use super::parse::SignatureClaim;
 use crate::sha256::Hmac;

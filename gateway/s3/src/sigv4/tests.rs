@@ -1,4 +1,5 @@
-//! Signed requests, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests of valid and invalid signed requests. A test named `row_N_...` covers row N of the tables in
+//! `docs/internals/hostile-requests.md`.
 
 mod oracle;
 mod payloads;
@@ -73,7 +74,7 @@ fn a_signed_request_tells_who_and_what() {
     assert!(verified.is_presigned());
 }
 
-/// <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>, "GET Object".
+/// Verifies AWS's "GET Object" example (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>).
 #[test]
 fn the_documented_get_is_accepted() {
     let parts = http::Request::get("/test.txt")
@@ -94,7 +95,7 @@ fn the_documented_get_is_accepted() {
     assert!(verify(&parts).is_ok());
 }
 
-/// <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-query-string-auth.html>.
+/// Verifies AWS's example of a presigned URL (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-query-string-auth.html>).
 #[test]
 fn the_documented_presigned_url_is_accepted() {
     let uri = "/test.txt?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=AKIAIOSFODNN7EXAMPLE%2F20130524%2Fus-east-1\

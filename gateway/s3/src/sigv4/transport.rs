@@ -6,8 +6,8 @@
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue, TRANSFER_ENCODING};
 
-/// The maximum number of header combinations to try. Each attempt hashes the request's headers again, for a sender that is not
-/// yet authenticated.
+/// The maximum number of guesses at what the signed headers were before a proxy changed them. Each guess hashes the headers
+/// again, so this limits the work that an unauthenticated sender can cause.
 const ATTEMPTS_MAX: usize = 24;
 
 /// Returns candidates for the headers that the client signed, before a proxy changed them. Each header is tried with the value
@@ -41,8 +41,8 @@ pub(super) fn before_proxy(
 /// Returns the value that a signed header must have had before a proxy removed it, if there is only one possibility.
 pub(super) fn implied_value(name: &HeaderName, arrived: &HeaderMap) -> Option<&'static str> {
     match name.as_str() {
-        // A missing length means 0 only without `Transfer-Encoding`. Otherwise a signature for an empty body would admit a
-        // chunked body of any length.
+        // Assume that a removed `Content-Length` was 0, unless the request has `Transfer-Encoding`. Without that exception, a
+        // signature for an empty body would also be valid for a chunked body of any length.
         "content-length" if !arrived.contains_key(TRANSFER_ENCODING) => Some("0"),
         "expect" => Some("100-continue"),
         "transfer-encoding" => Some("chunked"),
@@ -52,7 +52,8 @@ pub(super) fn implied_value(name: &HeaderName, arrived: &HeaderMap) -> Option<&'
 
 fn earlier_values(name: &HeaderName, arrived: &HeaderMap) -> Vec<HeaderValue> {
     let usual: &[&'static str] = match (name.as_str(), arrived.get(name)) {
-        // Any `Accept-Encoding` is harmless, because the gateway never compresses a response.
+        // It is safe to guess the original `Accept-Encoding`. The header has no effect, because the gateway never compresses
+        // responses.
         ("accept-encoding", _) => &["identity", "gzip", "gzip, deflate"],
         ("connection", _) => &["keep-alive", "Keep-Alive", "close"],
         ("host", Some(host)) => return equivalent_hosts(host.as_bytes()),

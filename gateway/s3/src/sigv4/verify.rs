@@ -55,8 +55,9 @@ impl SignatureInfo {
         unix_s: None,
     };
 
-    /// Returns the signature's details for policy evaluation, with a missing or future time replaced by 1970. Such a signature
-    /// could be of any age, so it must not pass a limit on `s3:signatureAge`.
+    /// Prepares the signing time for the policy condition `s3:signatureAge`. If the time is missing, or further in the future
+    /// than clock skew explains, the signature could be of any age. The time is then set to 1970, so that the signature fails any
+    /// age limit.
     #[must_use]
     pub fn with_credible_time(self, now_ms: u64) -> Self {
         let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
@@ -120,7 +121,7 @@ impl VerifiedRequest {
         }
     }
 
-    /// The same request, with limits on the size of its form's file.
+    /// Sets the minimum and maximum size of the file in a form upload.
     #[must_use]
     pub fn with_file_size(self, size: FileSize) -> Self {
         Self {
@@ -146,7 +147,8 @@ pub struct Verifier {
     region: String,
     allows_any_region: bool,
     signing_keys: SigningKeys,
-    /// The base domains for virtual-hosted buckets; `None` if Signature Version 2 is refused.
+    /// `Some` if Signature Version 2 is accepted. It holds the gateway's base domains, which that version needs to find the
+    /// bucket's name in the `Host`.
     version_2: Option<Vec<String>>,
 }
 
@@ -185,7 +187,8 @@ impl Verifier {
         self.allows_any_region || region == self.region
     }
 
-    /// Refuses a disallowed signature version before the access key is looked up.
+    /// Refuses Signature Version 2 unless it is enabled. This check needs no secret, so it can run before the access key is
+    /// looked up.
     ///
     /// # Errors
     /// `InvalidRequest`.
@@ -309,11 +312,13 @@ impl Verifier {
         let region = &claim.credential.region;
         let is_exempt = match operation {
             Some(Operation::GetBucketLocation) => true,
-            // There is no bucket yet whose region a client could look up, so it signs for AWS's global endpoint.
+            // These operations have no existing bucket whose region the client could look up. So clients sign them for
+            // `us-east-1`, the region of AWS's global endpoint.
             Some(Operation::ListBuckets | Operation::CreateBucket) => region == "us-east-1",
             _ => false,
         };
-        // Only S3 has a region here. For services such as IAM, clients send whatever region AWS's endpoint has.
+        // Check the region only for S3. For services such as IAM, clients sign with the region of AWS's endpoint, not of this
+        // cluster.
         if is_exempt || self.accepts_region(region) || claim.credential.service != Service::S3 {
             return Ok(());
         }
@@ -346,7 +351,8 @@ impl Verifier {
             canonical_request(&parts.method, &path, query, headers, names, payload)
         };
 
-        // Try the request as it arrived, and then the variants that some SDKs and proxies cause.
+        // Check the signature against the request as it arrived. If that fails, try variants of the request, because some SDKs
+        // and proxies send something slightly different from what was signed.
         if let Some(signature) = claim.signature {
             let key = self.signing_keys.of(secret, claim);
             let is_signed = |query: &Query, headers: &HeaderMap| {
@@ -517,8 +523,8 @@ fn check_all_signed(
     .with_extra("HeadersNotSigned", unsigned.join(", ")))
 }
 
-/// Checks that the request may have an `aws-chunked` body. Only objects and parts may, so the method must be PUT. Signed chunks
-/// also need a seed: the signature in the `Authorization` header, from which their own signatures are chained.
+/// Checks that the request may have an `aws-chunked` body. Only uploads of objects and parts may have one, so the method must be
+/// PUT. Signed chunks also need a seed: the signature in the `Authorization` header, from which their own signatures are chained.
 fn check_streaming(kind: PayloadKind, method: &Method, has_no_seed: bool) -> Result<(), S3Error> {
     if kind.is_streaming() && method != Method::PUT {
         return Err(streaming_not_allowed());

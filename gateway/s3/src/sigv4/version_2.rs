@@ -1,8 +1,8 @@
 //! Signature Version 2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>). s3cmd still uses it, and so
 //! does boto3 for presigned URLs.
 //!
-//! This version signs neither the body nor most parameters, so a gateway refuses it unless it is enabled. Even so, the holder of
-//! a presigned URL cannot turn it into another operation, or add an `x-amz-*` header.
+//! This version signs neither the body nor most parameters, so a gateway refuses it unless the operator enables it. Despite those
+//! gaps, the holder of a presigned URL cannot use the URL for another operation, or add an `x-amz-*` header.
 
 use super::MAX_SKEW_S;
 use super::mismatch::mismatch;
@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 /// The scheme in the `Authorization` header.
 pub(super) const SCHEME: &str = "AWS";
 
-/// Parameters that the signature covers.
+/// The query parameters that Signature Version 2 signs. It leaves all others unsigned.
 const SIGNED: &[&str] = &[
     "accelerate",
     "acl",

@@ -1,4 +1,5 @@
-//! Requests of <https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>, which gives their signatures.
+//! Tests of Signature Version 2, based on AWS's example requests and their published signatures
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>).
 
 use super::super::parse::parse;
 use super::super::verify::{VerifiedRequest, Verifier};

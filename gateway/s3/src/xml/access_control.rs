@@ -1,5 +1,4 @@
-//! Reads and writes the document of access control lists
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>).
+//! Reads and writes the XML for access control lists (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>).
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{missing, unexpected, wrong_value};
@@ -66,7 +65,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
             Ok(())
         }
         ElementEvent::Close(["AccessControlList"], _) => set_once(&mut list, ()),
-        // Clients describe accounts with further elements, such as `DisplayName`.
+        // Ignore other elements inside `Owner` and `Grantee`, because clients add details such as `DisplayName`.
         ElementEvent::Open(_)
         | ElementEvent::Close(["Owner", ..] | ["AccessControlList", "Grant", "Grantee", ..], _) => {
             Ok(())
@@ -84,7 +83,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
     }
 }
 
-/// Writes the answer of GetBucketAcl or GetObjectAcl.
+/// Writes the response of GetBucketAcl or GetObjectAcl.
 #[must_use]
 pub fn write_access_control(list: &AccessList) -> String {
     let shown = |account: &str| Owner {

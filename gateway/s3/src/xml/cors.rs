@@ -1,5 +1,4 @@
-//! Reads and writes the document of CORS rules
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
+//! Reads and writes the XML for CORS rules (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
 
 use super::malformed::{missing, number, unexpected, wrong_value};
 use super::read::{set_once, walk_body};
@@ -13,7 +12,7 @@ const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 
-/// Reads the body of a request that sets rules.
+/// Parses the body of PutBucketCors.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not allow.
@@ -96,7 +95,7 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_token)
 }
 
-/// Writes the rules as they were set.
+/// Writes the response of GetBucketCors, with the rules as the client set them.
 #[must_use]
 pub fn write_cors(cors: &Cors) -> String {
     let mut document = Document::new(ROOT);

@@ -1,5 +1,5 @@
-//! Tests that apply to every bucket setting. The documented number of rules fits the size limit, the document from a Get can be
-//! Put again, and errors name their cause.
+//! Tests that apply to the XML of every bucket setting. They check that a document with the maximum number of rules fits the size
+//! limit, that a client can write back a document that it has read, and that errors name their cause.
 
 use super::{access_control, cors, lifecycle, notification, object_lock, replication, website};
 use crate::error::{ErrorCode, S3Error};
@@ -7,7 +7,7 @@ use crate::lifecycle::TransitionMinimumSize;
 use crate::operation::Operation;
 use crate::settings::Setting;
 
-/// Reads a document, and returns what the Get then shows.
+/// A function that parses a setting's XML, and returns the XML that a client would get when it reads the setting back.
 type RoundTrip = fn(&[u8]) -> Result<String, S3Error>;
 
 const LIFECYCLE: RoundTrip = |body| {

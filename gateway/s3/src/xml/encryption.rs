@@ -1,5 +1,5 @@
-//! The document of PutBucketEncryption (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketEncryption.html>) and
-//! GetBucketEncryption.
+//! Reads and writes the XML of PutBucketEncryption
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketEncryption.html>) and GetBucketEncryption.
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{boolean, malformed, missing, unexpected, wrong_value};
@@ -13,7 +13,7 @@ const ROOT: &str = "ServerSideEncryptionConfiguration";
 const DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
 const BLOCKED: &str = "BlockedEncryptionTypes";
 
-/// The rule in a PutBucketEncryption request. It may leave out the default encryption, or whether SSE-C is blocked.
+/// The rule in a PutBucketEncryption request. Each field is `None` if the request leaves it out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptionRule {
     default: Option<ManagedEncryption>,
@@ -22,8 +22,8 @@ pub struct EncryptionRule {
 }
 
 impl EncryptionRule {
-    /// Applies this rule to the setting `before`. Whatever the rule leaves out keeps its value, with one exception: a new default
-    /// encryption resets `bucket_key`.
+    /// Merges this rule into `before`, the bucket's previous setting. Fields that the rule leaves out keep their previous values.
+    /// The exception is `bucket_key`, which defaults to `false` if the rule sets a default encryption.
     #[must_use]
     pub fn applied_to(&self, before: BucketEncryption) -> BucketEncryption {
         BucketEncryption {
@@ -124,7 +124,7 @@ pub fn write_encryption(setting: &BucketEncryption) -> String {
     document.finish()
 }
 
-/// The setting in one line.
+/// Describes the setting in one line for the audit log, such as `AES256, SSE-C blocked`.
 #[must_use]
 pub fn summarize(setting: &BucketEncryption) -> String {
     let default = setting.default.as_ref();

@@ -1,4 +1,4 @@
-//! XML escaping: no text can become markup.
+//! Escapes text for XML, so that a parser can never mistake it for markup.
 
 use std::fmt::Write as _;
 
@@ -20,8 +20,8 @@ pub fn push_text(xml: &mut String, text: &str) {
 /// Like [`push_text`], but for a name that the client needs exactly, such as a key in a listing.
 ///
 /// A character that XML 1.0 forbids becomes a reference such as `&#x1;`, as S3 writes it. Strict parsers refuse the document
-/// (<https://github.com/boto/botocore/issues/3496>), and the others get the exact name. With an altered name, a client would
-/// delete or keep the wrong object. `encoding-type=url` works for all parsers.
+/// (<https://github.com/boto/botocore/issues/3496>), and the others get the exact name. Replacing the character would be worse,
+/// because the client could then delete or keep the wrong object. `encoding-type=url` works for all parsers.
 pub fn push_name(xml: &mut String, name: &str) {
     // Writing to a string cannot fail.
     push(xml, name, |xml, c| {
@@ -52,7 +52,7 @@ fn push(xml: &mut String, text: &str, push_forbidden: impl Fn(&mut String, char)
             '>' => xml.push_str("&gt;"),
             '"' => xml.push_str("&quot;"),
             '\'' => xml.push_str("&apos;"),
-            // A parser turns a bare CR into LF; the reference survives.
+            // XML parsers turn a literal CR into LF, so write it as a character reference, which they preserve.
             '\r' => xml.push_str("&#13;"),
             c if is_xml_char(c) => xml.push(c),
             c => push_forbidden(xml, c),

@@ -1,4 +1,4 @@
-//! Reads and writes the document of lifecycle rules
+//! Reads and writes the XML for lifecycle rules
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>).
 
 use super::lifecycle_rule::RuleBuilder;
@@ -16,7 +16,7 @@ const ROOT: &str = "LifecycleConfiguration";
 pub const LIFECYCLE_BYTES_MAX: usize = RULES_BYTES_MAX;
 const RULES_MAX: usize = 1_000;
 
-/// Reads the body of a request that sets rules. A rule without an id gets one from `new_id`.
+/// Parses the body of PutBucketLifecycleConfiguration. A rule without an id gets one from `new_id`.
 ///
 /// # Errors
 /// S3's error for a malformed document or invalid rules.
@@ -68,7 +68,7 @@ fn check_version(rules: &[RuleBuilder]) -> Result<(), S3Error> {
     Err(S3Error::invalid_request(message))
 }
 
-/// Writes the rules as they were set.
+/// Writes the response of GetBucketLifecycleConfiguration, with the rules as the client set them.
 #[must_use]
 pub fn write_lifecycle(lifecycle: &Lifecycle) -> String {
     let mut document = Document::new(ROOT);

@@ -1,4 +1,4 @@
-//! Parses one lifecycle rule: what S3 accepts as a rule, and its errors for anything else.
+//! Parses and validates one lifecycle rule. An invalid rule gets the error that S3 would return.
 
 use super::lifecycle_transition::{check_transitions, read_transition};
 use super::malformed::{
@@ -307,7 +307,7 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
     }
 }
 
-/// Checks tags as for an object, but without a limit on their number.
+/// Validates the tags in a rule's filter. They must be valid object tags with distinct keys, but there may be any number of them.
 fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     let mut keys = BTreeSet::new();
     for tag in &tags {
@@ -324,7 +324,8 @@ fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     Ok(tags)
 }
 
-/// Refuses a filter on tags or size. Call this for actions on uploads or delete markers, which have neither.
+/// Refuses a lifecycle filter that tests tags or size. Call this if the rule acts on incomplete uploads or on delete markers,
+/// because those have no tags and no size.
 fn refuse_tag_or_size_filter(filter: &Filter, action: &str) -> Result<(), S3Error> {
     let what = match (
         filter.tags.is_empty(),

@@ -96,7 +96,7 @@ fn a_document_without_ids_that_is_set_again_changes_nothing() {
     let changed = [rule(ONE_DAY), rule(ONE_DAY)].concat();
     assert_eq!(ids(&changed), ["new-1", "other-2"]);
 
-    // Ids stay unique, and an id that the client gives wins over a generated one.
+    // The client now gives the first rule's old id to the second rule. The first rule must get a new id, so that ids stay unique.
     let taken = rule(&format!("<ID>new-1</ID>{two_days}"));
     assert_eq!(ids(&[rule(ONE_DAY), taken].concat()), ["other-1", "new-1"]);
     let named = rule(&format!("<ID>a</ID>{ONE_DAY}"));

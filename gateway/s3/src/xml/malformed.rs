@@ -7,8 +7,8 @@ use std::fmt::Display;
 /// The maximum number of characters of the client's text that an error message quotes.
 const SHOWN_CHARS_MAX: usize = 64;
 
-/// Returns a `MalformedXML` error. `reason` should name the faulty element, except inside a visitor of
-/// [`walk`](super::read::walk), which adds the element's path itself.
+/// Returns a `MalformedXML` error. `reason` should name the faulty element. A callback of [`walk`](super::read::walk) can leave
+/// the name out, because `walk` adds the element's path to the error.
 pub fn malformed(reason: impl Display) -> S3Error {
     let code = ErrorCode::MalformedXML;
     S3Error::with_message(code, format!("{}: {reason}", code.message()))
@@ -50,7 +50,7 @@ pub(crate) fn required<'a>(element: &str, text: Option<&'a str>) -> Result<&'a s
     text.map(str::trim).ok_or_else(|| missing(element))
 }
 
-/// Reads a number that fits its type.
+/// Parses an element's text as a whole number. Fails with `MalformedXML` if it is not one, or does not fit into `T`.
 pub(crate) fn number<T: std::str::FromStr>(element: &str, text: &str) -> Result<T, S3Error> {
     let parsed = text.trim().parse();
     parsed.map_err(|_| wrong_value(element, text, "a whole number within its range"))

@@ -1,6 +1,6 @@
-//! S3's documents: writers for every answer, readers for every body that is XML.
+//! Parses the XML bodies of S3 requests, and writes the XML of responses.
 //!
-//! Writers take plain values and cannot fail; readers take a whole body and trust nothing in it.
+//! The writers take plain values, and cannot fail. The parsers take a complete body, and treat it as untrusted input.
 
 pub mod access_control;
 pub mod cors;
@@ -56,8 +56,8 @@ pub fn too_big(what: &str, bytes_max: usize) -> S3Error {
     S3Error::with_message(code, message).with_extra("MaxMessageLengthBytes", bytes_max.to_string())
 }
 
-/// Refuses a setting if the document that a Get would return is too large to be Put again. Generated ids and escaped characters
-/// can make that document larger than the one that the client sent.
+/// Refuses a setting that a client could read but not write back, because its XML would exceed the size limit for requests.
+/// `written` is that XML. Generated ids and escaped characters can make it larger than the document that the client sent.
 fn check_written(written: &str, bytes_max: usize) -> Result<(), S3Error> {
     if written.len() > bytes_max {
         return Err(too_big("The document, as it would be returned,", bytes_max));

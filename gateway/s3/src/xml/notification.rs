@@ -1,4 +1,4 @@
-//! Reads and writes the document of event notifications
+//! Reads and writes the XML for event notifications
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketNotificationConfiguration.html>).
 
 use super::malformed::{missing, unexpected};
@@ -21,7 +21,7 @@ const REPEATED: &str = "An object key name filtering rule defined with overlappi
     combinations of prefixes and suffixes for the same event types.";
 const FORMS: [RuleForm; 3] = [RuleForm::Topic, RuleForm::Queue, RuleForm::CloudFunction];
 
-/// Returns two element names: that of the rule, and that of its child which holds the ARN.
+/// Returns the name of the XML element for a rule of this form, and the name of the child element that holds the target's ARN.
 const fn elements(form: RuleForm) -> (&'static str, &'static str) {
     match form {
         RuleForm::Topic => ("TopicConfiguration", "Topic"),
@@ -59,7 +59,7 @@ pub fn read_notifications(body: &[u8]) -> Result<Notifications, S3Error> {
     Ok(notifications)
 }
 
-/// A rule that is being read.
+/// Collects the elements of one notification rule while the document is parsed.
 #[derive(Default)]
 struct Draft {
     id: Option<String>,
@@ -152,10 +152,10 @@ fn read_event(text: &str) -> Result<EventPattern, S3Error> {
     EventPattern::parse(text).ok_or_else(|| S3Error::invalid_argument(UNSUPPORTED, "Event", text))
 }
 
-/// Refuses a rule that asks for an event which Ringfort never sends.
+/// Refuses a notification rule that asks for an event which Ringfort never sends.
 ///
-/// Rules from `mc event add` are exempt if they also ask for an event that is sent. That command includes read events by default,
-/// and can only select whole families of events.
+/// There is an exception for MinIO's `mc event add`, which includes read events by default, and can only select whole families of
+/// events. Its rules are accepted as long as they ask for at least one event that Ringfort does send.
 fn check_events(rule: &NotificationRule) -> Result<(), S3Error> {
     let is_sent = |it: &EventPattern| it.is_ever_sent(Dialect::Minio);
     let is_of_mc = |it: &EventPattern| {

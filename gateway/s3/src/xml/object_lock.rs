@@ -1,4 +1,4 @@
-//! Reads and writes the documents of object lock: a bucket's configuration, a retention, a legal hold
+//! Reads and writes the XML for object lock: a bucket's configuration, a retention, a legal hold
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
 use super::OTHER_BYTES_MAX;
@@ -70,7 +70,7 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
     })
 }
 
-/// Writes the answer of GetObjectLockConfiguration.
+/// Writes the response of GetObjectLockConfiguration.
 #[must_use]
 pub fn write_configuration(lock: &BucketLock) -> String {
     let mut document = Document::new("ObjectLockConfiguration");
@@ -116,7 +116,7 @@ pub fn read_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
     }))
 }
 
-/// Writes the answer of GetObjectRetention.
+/// Writes the response of GetObjectRetention.
 #[must_use]
 pub fn write_retention(retention: &Retention) -> String {
     let mut document = Document::new("Retention");
@@ -141,7 +141,7 @@ pub fn read_legal_hold(document: &[u8]) -> Result<bool, S3Error> {
     parse_hold(status).ok_or_else(|| wrong_value("Status", status, "ON or OFF"))
 }
 
-/// Writes the answer of GetObjectLegalHold.
+/// Writes the response of GetObjectLegalHold.
 #[must_use]
 pub fn write_legal_hold(is_on: bool) -> String {
     let mut document = Document::new("LegalHold");

@@ -1,4 +1,4 @@
-//! Reads and writes the document of ownership controls
+//! Reads and writes the XML for ownership controls
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>).
 
 use super::OTHER_BYTES_MAX;
@@ -27,7 +27,7 @@ pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
     ObjectOwnership::from_name(name).ok_or_else(|| wrong_value("ObjectOwnership", name, expected))
 }
 
-/// Writes the answer of GetBucketOwnershipControls.
+/// Writes the response of GetBucketOwnershipControls.
 #[must_use]
 pub fn write_ownership(ownership: ObjectOwnership) -> String {
     let mut document = Document::new(ROOT);

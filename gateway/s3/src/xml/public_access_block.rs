@@ -1,5 +1,5 @@
-//! The documents of PutPublicAccessBlock (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>) and
-//! GetPublicAccessBlock.
+//! Reads and writes the XML of PutPublicAccessBlock
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>) and GetPublicAccessBlock.
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{boolean, unexpected};
@@ -52,7 +52,7 @@ pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3
     })
 }
 
-/// Writes the answer of GetPublicAccessBlock.
+/// Writes the response of GetPublicAccessBlock.
 #[must_use]
 pub fn write_public_access_block(block: &PublicAccessBlock) -> String {
     let mut document = Document::new(ROOT);

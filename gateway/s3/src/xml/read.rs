@@ -1,4 +1,4 @@
-//! Walks an XML body event by event, with nothing kept but the path to the current element and its text.
+//! Parses an XML body without building a tree. Only the path to the current element and that element's text are kept.
 //!
 //! Size and depth are limited, and the parser does not recurse. A DOCTYPE is refused, so only XML's five predefined entities
 //! exist. A document fails with `MalformedXML` if any of it is not well-formed or not UTF-8, or if it has the wrong root.
@@ -96,7 +96,7 @@ fn read_events(
                 walk.open(&start, visit)?;
                 walk.close(visit)?;
             }
-            // The reader checks that the end tag's name is the start tag's.
+            // The XML library has already checked that this end tag matches its start tag.
             Event::End(_) => walk.close(visit)?,
             Event::Text(text) => walk.text(&text.xml10_content())?,
             Event::CData(text) => walk.cdata(&text.xml10_content())?,
@@ -145,7 +145,7 @@ struct DocumentReader<'r> {
     path: Vec<String>,
     /// One entry for each open element, including the root: its text so far, and whether it has children.
     open: Vec<(String, bool)>,
-    /// The root has ended.
+    /// Whether the root element has been closed.
     is_done: bool,
 }
 
@@ -185,7 +185,7 @@ impl DocumentReader<'_> {
                 )));
             }
             Some((text, has_children)) => {
-                // Text next to elements means nothing in any of S3's documents.
+                // No S3 document mixes text with child elements, so only white space is allowed here.
                 if !is_blank(text) {
                     return Err(stray_text());
                 }

@@ -1,7 +1,7 @@
-//! The body of CompleteMultipartUpload
+//! Parses the body of CompleteMultipartUpload
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>).
 //!
-//! The list is checked for form and order; the caller checks whether the parts exist.
+//! This module checks the syntax and the order of the listed parts. The caller checks whether the parts exist.
 
 use super::COMPLETE_BYTES_MAX;
 use super::malformed::{missing, too_many, unexpected, wrong_value};
@@ -33,7 +33,7 @@ struct PartBuilder {
     checksum: Option<ChecksumValue>,
 }
 
-/// Reads the body: 1 to 10,000 parts in ascending order.
+/// Parses the body of CompleteMultipartUpload, which must list 1 to 10,000 parts in ascending order.
 pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
     let mut parts: Vec<CompletePart> = Vec::new();
     let mut draft = PartBuilder::default();

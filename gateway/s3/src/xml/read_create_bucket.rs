@@ -1,4 +1,4 @@
-//! The body of CreateBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CreateBucket.html>).
+//! Parses the body of CreateBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CreateBucket.html>).
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::unexpected;

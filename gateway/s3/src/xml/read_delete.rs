@@ -1,7 +1,7 @@
-//! The body of DeleteObjects (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteObjects.html>).
+//! Parses the body of DeleteObjects (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteObjects.html>).
 //!
-//! The whole document is read before anything is deleted. An element that is not known is refused: it could be a
-//! condition, and an ignored condition deletes what the client wants kept.
+//! The whole document is read before anything is deleted. An unknown element is refused, because it could be a condition.
+//! Ignoring a condition could delete an object that the client wants to keep.
 
 use super::DELETE_BYTES_MAX;
 use super::malformed::{malformed, missing, too_many, unexpected, wrong_value};
@@ -17,7 +17,7 @@ pub const KEYS_MAX: usize = 1_000;
 /// The parsed body of DeleteObjects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRequest {
-    /// Only failures are reported.
+    /// Whether the response should list only the entries that failed.
     pub is_quiet: bool,
     /// The 1 to 1,000 objects to delete, in the order sent.
     pub objects: Vec<DeleteEntry>,
@@ -39,7 +39,8 @@ pub struct DeleteEntry {
 }
 
 impl DeleteEntry {
-    /// The validated key, checked like one in a path. An error applies to this entry, not to the whole request.
+    /// Validates the entry's key by the same rules as a key in a URL. An error fails only this entry, not the whole DeleteObjects
+    /// request.
     pub fn object_key(&self) -> Result<ObjectKey, S3Error> {
         names::object_key(self.key.clone())
     }
@@ -67,7 +68,7 @@ struct EntryBuilder {
     size_bytes: Option<u64>,
 }
 
-/// Reads the body.
+/// Parses the body of DeleteObjects.
 pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
     require_body(body)?;
 

@@ -1,4 +1,4 @@
-//! The body of a request that changes a bucket or object setting, compared with the current value.
+//! Checks whether a request to write a bucket or object setting merely repeats the value that the setting already has.
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::malformed;

@@ -1,4 +1,4 @@
-//! The body of PutBucketVersioning (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
+//! Parses the body of PutBucketVersioning (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{is_enabled, unexpected, wrong_value};
@@ -18,8 +18,8 @@ pub struct VersioningRequest {
     pub disables_mfa_delete: bool,
 }
 
-/// Parses the body of PutBucketVersioning for a bucket in the state `current`. `Status` may be left out only if the bucket is
-/// unversioned, because GetBucketVersioning returns no status for such a bucket.
+/// Parses the body of PutBucketVersioning for a bucket in the state `current`. `Status` is required unless the bucket is
+/// unversioned. GetBucketVersioning returns no status for such a bucket, and a client may write that response back.
 ///
 /// # Errors
 /// `NotImplemented` if the request enables MFA delete, because Ringfort cannot check a second factor.

@@ -1,4 +1,4 @@
-//! Reads and writes the document of replication rules
+//! Reads and writes the XML for replication rules
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketReplication.html>).
 
 use super::lifecycle::write_filter;
@@ -298,7 +298,7 @@ fn wrong_schema(what: &str) -> S3Error {
     ))
 }
 
-/// Writes the rules as they were set.
+/// Writes the response of GetBucketReplication, with the rules as the client set them.
 #[must_use]
 pub fn write_replication(replication: &Replication) -> String {
     let mut document = Document::new(ROOT);
@@ -367,7 +367,7 @@ const fn status(is_on: bool) -> &'static str {
     if is_on { "Enabled" } else { "Disabled" }
 }
 
-/// The destinations in one line.
+/// Lists the destinations of the enabled rules on one line, separated by commas.
 #[must_use]
 pub fn summarize(replication: &Replication) -> String {
     let destinations = replication

@@ -1,5 +1,4 @@
-//! Reads and writes the document of tags
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>).
+//! Reads and writes the XML for tags (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>).
 
 use super::OTHER_BYTES_MAX;
 use super::malformed::{missing, unexpected};
@@ -14,7 +13,7 @@ const ROOT: &str = "Tagging";
 /// Reads the body of a request that sets tags.
 ///
 /// # Errors
-/// `MissingRequestBodyError`, `MalformedXML`; as [`to_set`].
+/// `MissingRequestBodyError`, `MalformedXML`, and the errors of [`to_set`].
 pub fn read_tagging(document: &[u8], tagged: TaggedResource) -> Result<Tags, S3Error> {
     read_tags(document, ROOT, "TagSet", tagged)
 }
@@ -80,7 +79,7 @@ pub fn write_tagging(tags: &Tags) -> String {
     write_tags(ROOT, "TagSet", tags)
 }
 
-/// Writes the answer of S3 Control's ListTagsForResource.
+/// Writes the response of S3 Control's ListTagsForResource.
 #[must_use]
 pub fn write_resource_tags(tags: &Tags) -> String {
     write_tags("ListTagsForResourceResult", "Tags", tags)

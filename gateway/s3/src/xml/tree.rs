@@ -1,7 +1,8 @@
 //! Parses XML from other S3 stores into a tree. Unlike a serde parser, it keeps the spaces around object keys, and the order of
 //! elements with different names.
 //!
-//! The reader is lenient, because stores have quirks. What clients send goes through [`walk`](super::read::walk) instead.
+//! The reader is lenient, because stores have quirks. Request bodies from clients are parsed with [`walk`](super::read::walk)
+//! instead.
 
 use super::escape::push_text;
 use super::read::DEPTH_MAX;
@@ -71,7 +72,7 @@ impl Element {
         None
     }
 
-    /// The children of this name.
+    /// Returns the child elements called `name`.
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
         self.children.iter().filter(move |child| child.name == name)
     }
@@ -91,7 +92,8 @@ impl Element {
         Some(self.child(name)?.text.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// The trimmed text at a path; empty if there is none.
+    /// Follows `path` through nested child elements, and returns the trimmed text of the last one. Returns an empty string if
+    /// there is no such element.
     #[must_use]
     pub fn text_at(&self, path: &[&str]) -> &str {
         let found = path
@@ -100,7 +102,7 @@ impl Element {
         found.map_or("", |element| element.text.trim())
     }
 
-    /// Removes and returns the children of this name.
+    /// Removes and returns the child elements called `name`.
     pub fn take(&mut self, name: &str) -> Vec<Self> {
         self.children
             .extract_if(.., |child| child.name == name)

@@ -1,4 +1,4 @@
-//! Reads and writes the document of a website
+//! Reads and writes the XML for a bucket's website configuration
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketWebsite.html>).
 
 use super::malformed::{malformed, missing, number, unexpected};
@@ -11,7 +11,7 @@ use crate::website::{KeyReplacement, RoutingRule, Website};
 const ROOT: &str = "WebsiteConfiguration";
 const RULES_MAX: usize = 50;
 
-/// A partially read rule.
+/// Collects the elements of one redirect rule while the document is parsed.
 #[derive(Default)]
 struct RuleBuilder {
     rule: RoutingRule,
@@ -161,7 +161,8 @@ fn host_name(text: &str) -> Result<String, S3Error> {
     let text = text.trim();
     let is_of_a_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
     let (host, path) = text.split_once('/').unwrap_or((text, ""));
-    // A second slash means that the text starts with a scheme, as in `https://host`.
+    // If `path` starts with a slash, the text had `//`, as in `https://host`. Refuse that, because the host must not include a
+    // scheme.
     let is_path = !path.starts_with('/') && !path.contains(char::is_control);
     if host.is_empty() || !host.bytes().all(is_of_a_host) || !is_path {
         return Err(S3Error::invalid_request(
@@ -180,7 +181,7 @@ fn protocol_name(text: &str) -> Result<String, S3Error> {
     }
 }
 
-/// Writes the settings as they were set.
+/// Writes the response of GetBucketWebsite, with the configuration as the client set it.
 #[must_use]
 pub fn write_website(website: &Website) -> String {
     let mut document = Document::new(ROOT);

@@ -1,4 +1,4 @@
-//! The XML writer for every answer: one root, S3's namespace, text always escaped.
+//! The XML writer that responses are built with. It writes one root element in S3's namespace, and escapes all text.
 
 use super::escape;
 use crate::storage_class::STANDARD;
@@ -13,7 +13,7 @@ pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 /// The owner of a bucket, object or upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The canonical id.
+    /// The id of the owner's account, which S3 calls the canonical user id.
     pub id: String,
     /// A human-readable name.
     pub display_name: String,
@@ -46,7 +46,7 @@ impl Document {
         self.xml
     }
 
-    /// Makes room for a page of objects, so that the document is not copied while it grows.
+    /// Reserves `bytes` more bytes, so that the buffer is not reallocated while a long listing is written.
     pub(super) fn reserve(&mut self, bytes: usize) {
         self.xml.reserve(bytes);
     }
@@ -166,8 +166,8 @@ impl Document {
         }
     }
 
-    /// Writes a name that the client needs exactly, such as a key. Characters that XML forbids become references instead of being
-    /// replaced.
+    /// Writes a name that the client needs exactly, such as a key. Characters that XML forbids are written as references such as
+    /// `&#x1;`, instead of being replaced with U+FFFD.
     #[inline(always)]
     pub(super) fn exact(&mut self, element: &str, name: &str) {
         self.open(element);
@@ -189,13 +189,14 @@ impl Document {
 pub struct Checksums {
     /// Element name (`ChecksumCRC32`, …) and base64 text.
     pub values: Vec<(&'static str, String)>,
-    /// `FULL_OBJECT` or `COMPOSITE`.
+    /// The checksum type: `FULL_OBJECT` for a checksum of all bytes, or `COMPOSITE` for a checksum of the parts' checksums.
     pub kind: Option<&'static str>,
 }
 
-/// Appends a name under `encoding-type=url`: every byte but letters, digits, `-`, `_`, `.`, `*` and `/` as `%XX`.
+/// Appends `name` percent-encoded, as `encoding-type=url` requires. Every byte except letters, digits, `-`, `_`, `.`, `*` and `/`
+/// becomes `%XX`.
 ///
-/// A space is `%20`, never `+`: decoders that read `+` as a space and those that do not both get it right.
+/// A space becomes `%20` rather than `+`, because only some decoders read `+` as a space.
 pub(super) fn push_url_encoded(xml: &mut String, name: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let is_plain =

@@ -1,4 +1,4 @@
-//! Answers about buckets: ListBuckets, GetBucketLocation, GetBucketVersioning.
+//! Writes the responses of bucket operations, such as ListBuckets, GetBucketLocation and GetBucketVersioning.
 
 use super::write::{Document, Owner};
 use crate::names::BucketName;
@@ -14,7 +14,7 @@ pub struct ListedBucket {
     pub region: Option<String>,
 }
 
-/// The answer of ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
+/// The response of ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListBuckets {
     /// The owner of the buckets.
@@ -23,7 +23,7 @@ pub struct ListBuckets {
     pub buckets: Vec<ListedBucket>,
     /// The request's `prefix`, which the response repeats.
     pub prefix: Option<String>,
-    /// Where the next page starts; `None` on the last.
+    /// The token for the next page, or `None` on the last page.
     pub continuation_token: Option<String>,
 }
 

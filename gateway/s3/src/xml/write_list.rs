@@ -1,5 +1,4 @@
-//! The answers of ListObjects and ListObjectsV2
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
+//! The responses of ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 //!
 //! A key may hold characters that XML 1.0 cannot represent. With `encoding-type=url` they are percent-encoded, so every parser
 //! can read them. Otherwise they become character references, as on S3: see [`super::escape::push_name`].
@@ -20,11 +19,11 @@ pub struct ListedObject {
     pub size_bytes: u64,
     /// The algorithms of the object's stored checksums, such as `CRC32`.
     pub checksum_algorithms: Vec<&'static str>,
-    /// `FULL_OBJECT` or `COMPOSITE`.
+    /// The checksum type: `FULL_OBJECT` for a checksum of all bytes, or `COMPOSITE` for a checksum of the parts' checksums.
     pub checksum_type: Option<&'static str>,
     /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
-    /// The state of the copy that RestoreObject made, if the listing asks for it.
+    /// The status of the object's RestoreObject request, if there is one and the listing asks for it.
     pub restore: Option<RestoreStatus>,
     /// The object's headers, with lower-case names, if the listing has MinIO's `metadata=true`.
     pub metadata: Option<Vec<(String, String)>>,
@@ -34,7 +33,7 @@ pub struct ListedObject {
     pub owner: Option<Owner>,
 }
 
-/// The approximate size of an entry without its key and owner.
+/// The approximate size of one object's XML in a listing, not counting its key and owner.
 pub(super) const USUAL_DETAILS_BYTES: usize = 320;
 
 impl ListedObject {
@@ -123,7 +122,7 @@ pub struct ListPage {
     pub delimiter: Option<String>,
     /// The page size that was applied: `max-keys`, capped at the limit.
     pub max_keys: u32,
-    /// Whether names are percent-encoded.
+    /// Whether keys and prefixes are percent-encoded in the response, as requested by `encoding-type=url`.
     pub encodes_url: bool,
     /// Whether more pages follow.
     pub is_truncated: bool,

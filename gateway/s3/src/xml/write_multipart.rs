@@ -1,4 +1,4 @@
-//! Answers about multipart uploads: Create, Complete, ListParts, ListMultipartUploads.
+//! Writes the responses of CreateMultipartUpload, CompleteMultipartUpload, ListParts and ListMultipartUploads.
 
 use super::write::{Checksums, Document, Owner};
 
@@ -45,14 +45,14 @@ pub struct ListedPart {
     pub checksums: Checksums,
 }
 
-/// The answer of ListParts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListParts.html>).
+/// The response of ListParts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListParts.html>).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListParts {
     /// The bucket.
     pub bucket: String,
     /// The key.
     pub key: String,
-    /// The upload.
+    /// The id of the multipart upload.
     pub upload_id: String,
     /// Who began the upload.
     pub initiator: Owner,
@@ -60,7 +60,7 @@ pub struct ListParts {
     pub owner: Owner,
     /// The request's `part-number-marker`, which the response repeats.
     pub part_number_marker: u16,
-    /// The last part of the page; 0 for an empty page.
+    /// The number of the last part on this page, after which the next page starts. It is 0 for an empty page.
     pub next_part_number_marker: u16,
     /// The page size that was applied: `max-parts`, capped at the limit.
     pub max_parts: u32,
@@ -70,7 +70,7 @@ pub struct ListParts {
     pub encodes_url: bool,
     /// The checksum algorithm that CreateMultipartUpload chose, such as `CRC32`.
     pub checksum_algorithm: Option<&'static str>,
-    /// `FULL_OBJECT` or `COMPOSITE`.
+    /// The checksum type: `FULL_OBJECT` for a checksum of all bytes, or `COMPOSITE` for a checksum of the parts' checksums.
     pub checksum_type: Option<&'static str>,
     /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
@@ -85,7 +85,7 @@ pub fn list_parts(answer: &ListParts) -> String {
     document.text("Bucket", &answer.bucket);
     match answer.encodes_url {
         true => document.name("Key", &answer.key, true),
-        // The client already knows the key, so characters that XML forbids may be replaced.
+        // `text` replaces characters that XML forbids. That is harmless here, because the client named the key in its request.
         false => document.text("Key", &answer.key),
     }
     document.text("UploadId", &answer.upload_id);
@@ -123,7 +123,7 @@ pub fn list_parts(answer: &ListParts) -> String {
 pub struct ListedUpload {
     /// The key.
     pub key: String,
-    /// The upload.
+    /// The id of the multipart upload.
     pub upload_id: String,
     /// Who began the upload.
     pub initiator: Owner,
@@ -133,14 +133,13 @@ pub struct ListedUpload {
     pub initiated_ms: u64,
     /// The checksum algorithm that CreateMultipartUpload chose, such as `CRC32`.
     pub checksum_algorithm: Option<&'static str>,
-    /// `FULL_OBJECT` or `COMPOSITE`.
+    /// The checksum type: `FULL_OBJECT` for a checksum of all bytes, or `COMPOSITE` for a checksum of the parts' checksums.
     pub checksum_type: Option<&'static str>,
     /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
 }
 
-/// The answer of ListMultipartUploads
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListMultipartUploads.html>).
+/// The response of ListMultipartUploads (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListMultipartUploads.html>).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListMultipartUploads {
     /// The bucket.
@@ -149,9 +148,9 @@ pub struct ListMultipartUploads {
     pub key_marker: String,
     /// The request's `upload-id-marker`, or an empty string if it had none.
     pub upload_id_marker: String,
-    /// The last upload's key, or the common prefix that the page ends with.
+    /// The `key-marker` for the next page: the key or common prefix that this page ends with.
     pub next_key_marker: String,
-    /// The last upload's id.
+    /// The `upload-id-marker` for the next page: the id of the last upload on this page.
     pub next_upload_id_marker: String,
     /// The request's `prefix`, which the response repeats.
     pub prefix: Option<String>,
@@ -159,7 +158,7 @@ pub struct ListMultipartUploads {
     pub delimiter: Option<String>,
     /// The page size that was applied: `max-uploads`, capped at the limit.
     pub max_uploads: u32,
-    /// Whether names are percent-encoded.
+    /// Whether keys and prefixes are percent-encoded in the response, as requested by `encoding-type=url`.
     pub encodes_url: bool,
     /// Whether more pages follow.
     pub is_truncated: bool,

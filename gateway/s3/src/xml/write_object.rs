@@ -1,4 +1,4 @@
-//! Answers about objects: CopyObject, UploadPartCopy, DeleteObjects, GetObjectAttributes.
+//! Writes the responses of CopyObject, UploadPartCopy, DeleteObjects and GetObjectAttributes.
 
 use super::write::{Checksums, Document};
 use crate::error::S3Error;
@@ -35,7 +35,7 @@ pub struct DeleteOutcome {
     pub key: String,
     /// The version id as sent.
     pub version_id: Option<String>,
-    /// On success, the delete marker that was created or removed, if any; otherwise the error.
+    /// The result of the deletion. `Ok(Some(id))` holds the version id of a delete marker that was created or removed.
     pub result: Result<Option<String>, S3Error>,
 }
 
@@ -71,18 +71,18 @@ pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
     document.finish()
 }
 
-/// Which attributes were asked for.
+/// The attributes that a GetObjectAttributes request asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestedAttributes {
-    /// `ETag`.
+    /// Whether the request asks for `ETag`.
     pub etag: bool,
-    /// `Checksum`.
+    /// Whether the request asks for `Checksum`.
     pub checksum: bool,
-    /// `ObjectParts`.
+    /// Whether the request asks for `ObjectParts`.
     pub parts: bool,
-    /// `StorageClass`.
+    /// Whether the request asks for `StorageClass`.
     pub storage_class: bool,
-    /// `ObjectSize`.
+    /// Whether the request asks for `ObjectSize`.
     pub size: bool,
 }
 
@@ -135,14 +135,14 @@ pub struct AttributesPart {
 }
 
 /// The `ObjectParts` element. It always has the number of parts. If the parts have their own checksums, it also lists one page of
-/// them.
+/// parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttributesParts {
     /// The number of parts in the whole object.
     pub total: u32,
     /// The part number after which this page starts, as requested.
     pub part_number_marker: u16,
-    /// The last part of the page.
+    /// The number of the last part on this page, after which the next page starts.
     pub next_part_number_marker: u16,
     /// The requested page size, capped at the limit.
     pub max_parts: u32,
@@ -152,14 +152,14 @@ pub struct AttributesParts {
     pub parts: Vec<AttributesPart>,
 }
 
-/// The available attributes; the writer leaves out those that were not requested.
+/// The attributes of an object that GetObjectAttributes can report. The response includes only those that the client asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectAttributes {
     /// The ETag, without quotes. Unlike other responses, GetObjectAttributes does not add them.
     pub etag: String,
     /// The checksums of the whole object.
     pub checksums: Checksums,
-    /// `None` for an object that was not uploaded in parts.
+    /// The object's parts, or `None` if it was not uploaded in parts.
     pub parts: Option<AttributesParts>,
     /// The storage class. `None` means `STANDARD`.
     pub storage_class: Option<String>,
@@ -193,7 +193,7 @@ pub fn object_attributes(wanted: RequestedAttributes, object: &ObjectAttributes)
 
 fn object_parts(document: &mut Document, parts: &AttributesParts) {
     document.open("ObjectParts");
-    // The member is called TotalPartsCount in the SDKs and PartsCount on the wire.
+    // The SDKs call this field `TotalPartsCount`, but its XML element is `PartsCount`.
     document.value("PartsCount", parts.total);
     if !parts.parts.is_empty() {
         document.value("PartNumberMarker", parts.part_number_marker);

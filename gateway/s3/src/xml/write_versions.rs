@@ -1,11 +1,10 @@
-//! The answer of ListObjectVersions
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
+//! The response of ListObjectVersions (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
 
 use super::write::Document;
 use super::write::Owner;
 use super::write_list::{ListedObject, USUAL_DETAILS_BYTES};
 
-/// One version of a page.
+/// One entry in the response of ListObjectVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionEntry {
     /// The version id that clients see.
@@ -50,9 +49,9 @@ pub struct VersionsPage {
     pub delimiter: Option<String>,
     /// The page size that was applied: `max-keys`, capped at the limit.
     pub max_keys: u32,
-    /// Whether names are percent-encoded.
+    /// Whether keys and prefixes are percent-encoded in the response, as requested by `encoding-type=url`.
     pub encodes_url: bool,
-    /// Sorted by key, then from newest to oldest.
+    /// The versions on this page, sorted by key and then from newest to oldest.
     pub versions: Vec<VersionEntry>,
     /// The common prefixes, in byte order.
     pub common_prefixes: Vec<String>,

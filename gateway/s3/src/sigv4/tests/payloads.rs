@@ -1,4 +1,5 @@
-//! What a signed request says about its body. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests of `x-amz-content-sha256`, which says how a request's body is encoded and signed. A test named `row_N_...` covers row N
+//! of the tables in `docs/internals/hostile-requests.md`.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Presigned URLs, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
+//! Tests of valid and invalid presigned URLs. A test named `row_N_...` covers row N of the tables in
+//! `docs/internals/hostile-requests.md`.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! What a proxy may change in a signed request, and what the error says about the rest.
+//! Tests of signed requests that a proxy has changed. Harmless changes must be accepted, and other changes must give a helpful
+//! error.
 
 use super::*;
 use crate::operation::Operation;
