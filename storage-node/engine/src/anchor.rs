@@ -1,5 +1,6 @@
-//! The anchor: a small file that holds two values. The *promise horizon* is a time beyond which this disk has promised no ballot.
-//! The *known-synced position* is the point up to which the log is certainly durable.
+//! The anchor: a small file that tells a restarted disk two things. The *known-synced position* is the point up to which the log
+//! is certainly durable. The *promise horizon* is an upper bound on the timestamps of the Paxos ballots that this disk has
+//! promised. Promises are kept only in memory, so after a restart the disk refuses every ballot up to the horizon.
 //!
 //! ```text
 //! anchor := slot at 0 ‖ zeros ‖ slot at 4096 ‖ zeros     (8192 bytes)
@@ -13,8 +14,9 @@
 //!           76  4  crc32c of the bytes before
 //! ```
 //!
-//! If both slots are bad, the disk's promises are unknown, so its identity is lost. One bad slot loses nothing: a horizon is
-//! neither used for promises nor reported until both slots hold it, and a segment is not deleted while a slot points into it.
+//! If both slots are damaged, the disk's promises are unknown, so it must not vote as the same replica again. One bad slot loses
+//! nothing: a horizon is neither used for promises nor reported until both slots hold it, and a segment is not deleted while a
+//! slot points into it.
 
 use super::segment::location::Position;
 use super::segment::record_format::FieldReader;
@@ -54,7 +56,7 @@ pub struct Anchor {
 }
 
 impl Anchor {
-    /// Creates the file. This is the last step in creating a disk.
+    /// Creates the anchor file, with `facts` in both of its slots. This is the last step in creating a disk.
     pub fn create(disk: &dyn Disk, facts: AnchorFacts) -> io::Result<()> {
         let file = disk.create(ANCHOR_NAME, FILE_LEN)?;
         for (at, counter) in SLOTS_AT.into_iter().zip(1..) {
@@ -83,7 +85,7 @@ impl Anchor {
         }))
     }
 
-    /// Whether both slots are still readable and the newer one matches memory.
+    /// Whether both slots of the anchor file can be read from the disk, and the newer slot equals `self.facts`.
     pub(crate) fn is_good(&self) -> bool {
         let slots = SLOTS_AT.map(|at| {
             let mut slot = [0; SLOT_LEN];
@@ -102,12 +104,13 @@ impl Anchor {
         Ok(())
     }
 
-    /// Whether both slots hold at least `horizon`, so that it would survive the loss of either slot.
+    /// Whether both slots of the anchor file store a promise horizon of at least `horizon`. Only then would that value survive
+    /// damage to one slot.
     pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
         self.both(|slot| slot.horizon >= horizon)
     }
 
-    /// Whether the synced position in both slots lies beyond `segment`.
+    /// Whether both slots of the anchor file say that the log is synced up to a segment later than `segment`.
     pub(crate) fn is_past(&self, segment: u64) -> bool {
         self.both(|slot| slot.synced.segment > segment)
     }
@@ -116,8 +119,8 @@ impl Anchor {
         self.slots.iter().all(|slot| slot.is_some_and(&holds))
     }
 
-    /// Durably writes the horizon and the synced position to the older slot. Neither value ever decreases. A new horizon is in
-    /// [both slots](Anchor::holds_twice) after two calls.
+    /// Durably writes the promise horizon and the log's synced position to the older of the file's two slots. Neither value ever
+    /// decreases. It takes two calls to get a new horizon into [both slots](Anchor::holds_twice).
     ///
     /// The call may be retried after any error except a failed sync, because the newer slot is untouched.
     pub fn write(&mut self, horizon: Timestamp, synced: Position) -> io::Result<()> {

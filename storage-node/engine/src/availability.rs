@@ -1,4 +1,6 @@
-//! Whether a disk responds. Unlike a disk that is closed for writes, an unavailable one has lost nothing and needs no restart.
+//! Tracks whether a disk responds. A disk is *unavailable* while it hangs or its files cannot be reached. It has lost nothing,
+//! and resumes by itself. This differs from a disk that a failure has closed for writes, which stays closed until the process
+//! ends.
 
 use super::Engine;
 use super::anchor::ANCHOR_NAME;
@@ -49,7 +51,8 @@ impl Engine {
         self.inner.store.does_seek()
     }
 
-    /// Whether routine jobs must leave the disk alone, so that it can spin down.
+    /// Whether the disk has been unused for the time set in `rests_after`. Routine jobs must then leave it alone, so that it can
+    /// spin down.
     #[must_use]
     pub fn is_resting(&self) -> bool {
         let after = self.inner.store.options.rests_after;
@@ -113,7 +116,8 @@ impl Engine {
 }
 
 impl Store {
-    /// Writes and syncs one block of the probe file. A failure is handled like that of any other write, so it may close the disk.
+    /// Writes and syncs one block of the probe file. A failure is handled like that of any other write, so it may make the disk
+    /// refuse all further writes.
     fn write_probe(&self) -> Result<(), EngineError> {
         self.gate.check()?;
         let file = match self.disk.open(PROBE_FILE) {

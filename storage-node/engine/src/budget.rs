@@ -1,8 +1,8 @@
 //! Limits background work to a share of a spinning disk's time (docs/internals/design/overload.md).
 //!
-//! A job runs under an [`Account`], to which each disk charges the job's calls. Between two pieces of work, the job sleeps until
-//! the time charged up to its last call fits the share. For example, with a share of 10 %, a read of 8 ms uses up 80 ms. So jobs
-//! take turns, and none sleeps while it holds a lock.
+//! A job runs under an [`Account`], to which each disk charges the job's calls. Each call postpones the further work of the jobs
+//! in its class. For example, with a share of 10 %, a read of 8 ms postpones that work by 80 ms. A job sleeps only between two
+//! steps of its work, so never while it holds a lock.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub enum Share {
 /// Tracks how much of one disk's time background work has used.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    /// For each [`Share`], the time until which it is used up.
+    /// For each [`Share`], the time until which its jobs must pause to make up for the disk time that they have used.
     spent: Mutex<[Option<Instant>; 2]>,
     is_lifted: AtomicBool,
 }
@@ -42,8 +42,8 @@ pub(crate) struct Budget {
 pub struct Account {
     share: Share,
     percent: Box<dyn Fn() -> u32 + Send + Sync>,
-    /// The estimated cost of prefetches and buffered writes that has not been charged yet. The next call that waits for the disk
-    /// pays it.
+    /// The estimated disk time of prefetches and buffered writes, which return before the disk has done the work. This time is
+    /// charged later, to the next call that waits for the disk.
     queued: Mutex<Duration>,
     next_turn: Mutex<Option<Instant>>,
 }
@@ -83,7 +83,8 @@ pub(crate) fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     move || ACCOUNT.sync_scope(account, work)
 }
 
-/// Notes a read or write that returns before the disk has done it.
+/// Adds the estimated disk time of a prefetch or buffered write to the calling job's account, to be charged later. Such a call
+/// returns before the disk has done the work, so it cannot be timed.
 pub(crate) fn note_queued(bytes: u64) {
     if let Some((account, _)) = Account::current() {
         *account.queued.lock() += cost_of(bytes);
@@ -96,8 +97,9 @@ impl Budget {
         self.is_lifted.store(is_lifted, Relaxed);
     }
 
-    /// Charges a disk call to the caller's account. The cost is an estimate for one seek plus `bytes`, so time spent waiting
-    /// behind clients is free. It is capped at what the call `took`, because the page cache may have answered.
+    /// Charges a disk call to the calling job's account. The cost is the estimated time for one seek plus the transfer of
+    /// `bytes`, so that the job does not pay for waiting behind clients. The cost never exceeds `took`, the call's real duration,
+    /// because the page cache may have served the call.
     pub(crate) fn charge(&self, bytes: u64, took: Duration) {
         let account = Account::current().filter(|_| !self.is_lifted.load(Relaxed));
         let Some((account, percent)) = account else {

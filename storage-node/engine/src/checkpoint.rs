@@ -28,12 +28,13 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const OVERRUN: usize = 4;
 /// A disk that has been almost idle for this long writes a checkpoint, which shortens the replay after a power loss.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
-/// A disk counts as idle if fewer than this many index entries change. The leases of background jobs alone stay below that.
+/// A disk counts as idle if fewer than this many index entries change. The limit is not zero because background jobs keep
+/// renewing their leases, which changes a few entries even without clients.
 const FEW_CHANGES: usize = 32;
 /// A checkpoint is due after this many changes if replaying each of them after a crash would cost a seek.
 const SEEKING_CHANGES_MAX: usize = 10_000;
-/// A disk that is filling up writes checkpoints more often, while they still fit. However little space is left, that rule waits
-/// for this many bytes of log between two checkpoints.
+/// A checkpoint is also due once the log has grown by as many bytes as the disk has free, so that it is written while it still
+/// fits. This constant is the minimum growth for that rule, so that an almost full disk does not write checkpoints constantly.
 const LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The snapshot of changes that a checkpoint writes.
@@ -82,11 +83,12 @@ pub struct Checkpointer {
     does_replay_seek: AtomicBool,
     /// Consecutive checkpoints that failed for a reason other than a full disk.
     pub(crate) failed: AtomicU32,
-    /// The log position that the index file covers.
+    /// The log position of the last checkpoint. The index file reflects every record before it.
     reached: Mutex<Position>,
 }
 
-/// Whether a replay would seek for each change, because the index is on a spinning disk and too large to be read whole.
+/// Whether replaying the log after a crash would cost a seek for each change. That is the case if the index is on a spinning
+/// disk, and is too large to be read into memory at once.
 fn does_replay_seek(store: &Store) -> bool {
     let is_large = |(len, _)| len > SMALL_INDEX_BYTES;
     store.index.place().folder.is_rotational() && store.index.file_facts().is_ok_and(is_large)
@@ -142,7 +144,7 @@ impl Checkpointer {
         self.holds_tables(OVERRUN)
     }
 
-    /// Whether memory holds at least `count` times the changes that make a checkpoint due.
+    /// Whether the index changes in memory have reached `count` times the threshold that triggers a checkpoint.
     pub(crate) fn holds_tables(&self, count: usize) -> bool {
         let options = &self.store.options;
         let state = self.store.state.read();
@@ -197,8 +199,9 @@ impl Checkpointer {
             let result = self.run_one();
             let mut orders = self.orders.lock();
             orders.is_stuck = result.is_err();
-            // Retry by ourselves if the cause may pass: a full disk may gain space, and a failing one may recover. A suspect
-            // index or a disk that is closed for writes needs a restart.
+            // Schedule a retry if the cause may be temporary: a full disk may gain space, and an I/O error may not recur.
+            // Retrying is pointless if the index is corrupt or the disk has stopped accepting writes, because those need a
+            // restart.
             orders.is_due |= matches!(result, Err(EngineError::Full | EngineError::Io { .. }));
             drop(orders);
             self.finished.notify_all();
@@ -220,13 +223,14 @@ impl Checkpointer {
         self.orders.lock().is_due = false;
 
         let mut frozen = self.freeze(is_rebuilding);
-        // Only corruption ends the checkpoint here. The write below runs into any other error again, and counts it as a failure.
+        // Abort the checkpoint only if the prefetch finds corruption. Other errors can be ignored here, because the write below
+        // will hit them too and count the failure.
         if let Err(error @ EngineError::Corrupt { .. }) = store.prefetch_changes(&frozen.table) {
             return Err(error);
         }
 
-        // On a full disk, drop the index's optional lists. The remaining space is needed for checkpoints, without which
-        // compaction cannot delete segments.
+        // On a full disk, stop maintaining the index's secondary lists, which only speed up scans. The remaining space is needed
+        // for checkpoints, because compaction cannot delete a segment without one.
         let has_room = store.has_room_for_lists(store.options.reserve_bytes);
         let mut changes = frozen.take_batch(has_room);
         let mut written = store.index.write(&changes);
@@ -256,7 +260,7 @@ impl Checkpointer {
             }
             Err(IndexError::Transient(why)) => {
                 // The index file is intact and the changes are still in memory, so a retry is safe. But memory cannot grow
-                // forever, so close the disk after too many failures.
+                // forever, so stop accepting writes after too many failures.
                 if self.failed.fetch_add(1, Ordering::Relaxed) + 1 >= TRIES {
                     let why = format!("the index cannot be written: {why}");
                     return Err(store.gate.close_until_restart(&why));
@@ -273,8 +277,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Sets the in-memory table of changes aside for a checkpoint, and starts an empty one. Captures the facts, digests, segments
-    /// and sums of the same moment.
+    /// Sets the in-memory table of changes aside for a checkpoint, and starts an empty one. The snapshot also includes the
+    /// matching metadata: values such as partitions' epochs, and the checksums, segment sizes and usage totals.
     pub(super) fn freeze(&self, is_rebuilding: bool) -> CheckpointSnapshot {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
@@ -320,7 +324,8 @@ impl Checkpointer {
                 removal_bytes: segment.removal_bytes,
                 first_sequence: segment.file.first_sequence,
             }),
-            // Rows may still refer to a segment whose file is missing, so it stays listed as empty.
+            // If the segment's file was missing at startup, index entries may still point into it, so keep listing it, as empty.
+            // A segment that compaction has deleted is dropped from the list.
             None => self
                 .store
                 .gone

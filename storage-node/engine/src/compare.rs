@@ -1,8 +1,9 @@
 //! Lets replicas compare their contents. Each partition's keys are hashed into 32 *leaves*, each with a checksum (its *sum*).
 //! Replicas compare the sums first, and then the rows and chunks of the leaves that differ.
 //!
-//! Sums are read from memory. The rows of a few leaves are found through the index's lists (`leaves.rs`). For many leaves, or if
-//! the lists are not built yet, the whole index is scanned in key order, a bounded piece at a time.
+//! Sums are read from memory. The rows of a few leaves are found through a secondary index that lists the keys of each leaf
+//! (`leaves.rs`). For many leaves, or if the lists are not built yet, the whole index is scanned in key order, a bounded piece at
+//! a time.
 
 use super::index::digest::{Digest, leaf, term};
 use super::index::lists::ListKind;
@@ -19,10 +20,10 @@ use std::ops::Bound;
 /// A selection of leaves (hash buckets) for each partition: bit n of the mask selects leaf n.
 pub type LeafMasks = HashMap<PartitionId, u32>;
 
-/// A row in a leaf.
+/// The key, partition and ballot of a row that was found in a leaf (one hash bucket of a partition's keys).
 pub type LeafRow = (RowKey, PartitionId, Ballot);
 
-/// One piece of a scan.
+/// One page of a scan's results.
 #[derive(Debug)]
 pub struct ScanBatch<T, K> {
     /// The entries found, in order.
@@ -51,8 +52,8 @@ impl Engine {
         self.inner.store.state.read().digests.changes().to_vec()
     }
 
-    /// Recomputes all sums, in pages of `page` entries, and returns the partitions whose stored sums differ. Any such partition
-    /// means that the index is wrong. Nothing may be written meanwhile.
+    /// Recomputes every partition's checksums from its rows and chunks, reading `page` entries at a time. Returns the partitions
+    /// whose stored checksums differ from the result; a correct index has none. The caller must not write meanwhile.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -98,8 +99,9 @@ impl Engine {
         Ok(partitions)
     }
 
-    /// Returns the rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after
-    /// `after`. Examines at most `examine` rows, and stops at about `limit` results or after one time slice.
+    /// Returns the rows in the `wanted` leaves (hash buckets of a partition's keys), each with its stored ballot. Rows come in
+    /// the order of [`row_order_key`], starting after `after`. The scan stops once it has examined `examine` rows, found about
+    /// `limit` results, or used up its time.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -158,8 +160,8 @@ impl Engine {
         })
     }
 
-    /// The fast path of [`Engine::scan_row_leaves`] for a few leaves. Returns `None` if too many leaves are wanted, or the
-    /// index's lists are incomplete.
+    /// The fast path of [`Engine::scan_row_leaves`]: reads each wanted leaf (hash bucket) from a secondary index instead of
+    /// scanning all rows. Returns `None` if too many leaves are wanted, or that index is not fully built.
     fn seek_rows(
         &self,
         wanted: &LeafMasks,
@@ -200,22 +202,23 @@ impl Engine {
         Ok(Some(ScanBatch { found, examined }))
     }
 
-    /// Returns `wanted` without the leaves that are empty. A new member asks for whole partitions, and most of those may hold no
-    /// rows, because a bucket uses only 16 partitions.
+    /// Returns `wanted` without the leaves (hash buckets of keys) that are empty on this disk. This saves many lookups: a new
+    /// replica asks for every leaf of its partitions, but most partitions may hold no rows, because an S3 bucket uses only 16 of
+    /// them by default.
     fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         self.inner.store.state.read().digests.occupied(wanted, tree)
     }
 
-    /// Whether so few leaves are wanted that looking each one up beats a full scan. Only non-empty partitions count towards the
-    /// cost of that scan: chunks spread over all partitions, but rows perhaps over only 16.
+    /// Whether so few leaves (hash buckets of keys) are wanted that looking each one up beats a full scan. Only non-empty
+    /// partitions count towards the cost of that scan: chunks spread over all partitions, but rows perhaps over only 16.
     fn are_few(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> bool {
         let state = self.inner.store.state.read();
         let all = state.digests.partitions().map(|it| (it, u32::MAX));
         are_few(wanted, state.digests.occupied(&all.collect(), tree).len())
     }
 
-    /// Returns the chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks, and stops
-    /// at about `limit` results or after one time slice.
+    /// Returns the chunks in the `wanted` leaves (hash buckets of a partition's chunk ids), in id order, starting after `after`.
+    /// The scan stops once it has examined `examine` chunks, found about `limit` results, or used up its time.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.

@@ -25,7 +25,8 @@ const MAGIC: [u8; 8] = *b"RFINVEN1";
 pub(crate) struct Inventory {
     /// The oldest checkpoint from which the current log can still be replayed.
     pub(crate) oldest: Stamp,
-    /// The id of the disk's latest run. A checkpoint after `oldest` is trusted only if this run wrote it.
+    /// The random id that was chosen when the disk was last opened. An index whose checkpoint is newer than `oldest` is trusted
+    /// only if it carries this id. Otherwise it may belong to a clone of the disk.
     pub(crate) run: [u8; 16],
     /// Whether the index belongs in a separate folder. An index file that is still on the data disk takes precedence.
     pub(crate) is_index_moved: bool,
@@ -34,7 +35,8 @@ pub(crate) struct Inventory {
     pub(crate) segments: Vec<u64>,
 }
 
-/// Returns why the disk must not trust the index that has this checkpoint, or `None` if it may.
+/// Checks that an index, identified by its last `checkpoint`, belongs to this disk and is recent enough. Returns the reason if it
+/// is not usable, and `None` if it is.
 pub(crate) fn mismatch(
     checkpoint: &CheckpointFacts,
     disk: DiskId,
@@ -51,7 +53,7 @@ pub(crate) fn mismatch(
 }
 
 impl Inventory {
-    /// Reads the inventory. Returns `None` if neither copy exists intact.
+    /// Reads the inventory from either of its two identical files. Returns `None` if both are missing or damaged.
     pub(crate) fn read(disk: &dyn Disk) -> Result<Option<Self>, EngineError> {
         match INVENTORY_NAMES.map(|name| Self::read_copy(disk, name)) {
             [Ok(Some(it)), _] | [_, Ok(Some(it))] => Ok(Some(it)),

@@ -20,7 +20,7 @@ type Entries = BTreeMap<Vec<u8>, (PartitionId, Ballot)>;
 /// Changes since the last checkpoint. `None` means removed.
 type PendingChanges = BTreeMap<Vec<u8>, Option<(PartitionId, Ballot)>>;
 
-/// One piece of the leaves' contents.
+/// One page of the rows or chunks in the requested leaves (hash buckets of a partition's keys).
 pub(super) struct LeafBatch {
     pub(super) entries: Entries,
     /// The key up to which this batch is complete, or `None` if no entries follow it.
@@ -44,8 +44,9 @@ impl LeafBatch {
     }
 }
 
-/// Whether looking up the `wanted` leaves one by one costs at most half as much as scanning all leaves. The estimate assumes one
-/// seek per leaf for every thousand entries returned, and that a seek costs as much as reading eight entries.
+/// Whether looking up the `wanted` leaves (hash buckets of keys) one by one costs at most half as much as scanning all leaves.
+/// The estimate assumes one seek per leaf for every thousand entries returned, and that a seek costs as much as reading eight
+/// entries.
 pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
     let wanted = wanted.values().map(|mask| u64::from(mask.count_ones()));
     let wanted = wanted.sum::<u64>();
@@ -54,8 +55,8 @@ pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
 }
 
 impl Store {
-    /// Returns up to `limit` entries of the `wanted` leaves, in key order. Examines at most `examine` of the changes since the
-    /// last checkpoint. Returns `None` if the index's lists are not built yet.
+    /// Returns up to `limit` entries of the `wanted` leaves (hash buckets of keys), in key order. Examines at most `examine` of
+    /// the changes since the last checkpoint. Returns `None` if the index's lists are not built yet.
     pub(super) fn in_leaves(
         &self,
         kind: ListKind,
@@ -101,7 +102,7 @@ impl Store {
 }
 
 impl LeafBatch {
-    /// Adds a leaf's entries, up to the end of this piece.
+    /// Adds the entries of one leaf (hash bucket) to this batch, leaving out keys beyond `self.end`.
     fn add(
         &mut self,
         snapshot: &dyn Snapshot,
@@ -121,7 +122,7 @@ impl LeafBatch {
         self.entries
             .extend(listed.map(|(key, ballot)| (key, (leaf.partition, ballot))));
         if self.entries.len() >= 2 * limit {
-            // Lower the end, so that less is read from the remaining leaves.
+            // Trim the batch now. That lowers `self.end`, so fewer entries are read from the remaining leaves.
             self.shorten(limit);
         }
         Ok(())
@@ -266,7 +267,8 @@ mod tests {
         assert!(chunks * 5 < all_chunks.1 && chunks < 60, "{counts:?}");
     }
 
-    /// A disk that is refilled asks for many partitions at a time.
+    /// Scanning partitions that hold no data must need almost no reads, because a disk that is being refilled asks its peers for
+    /// many partitions at a time.
     #[test]
     fn empty_partitions_cost_nothing() {
         let (disk, engine) = filled();
@@ -313,7 +315,8 @@ mod tests {
         assert_eq!(has_lists(), Ok(true));
     }
 
-    /// The changes may be in the active table, the frozen table or the index file, and batches end at random keys.
+    /// Looking up selected leaves (hash buckets of keys) must find the same entries as a full scan. The test spreads changes over
+    /// both in-memory tables and the index file, and ends batches at random keys.
     #[test]
     fn leaves_hold_what_a_walk_through_everything_finds_there() {
         for seed in 0..20 {
@@ -340,7 +343,7 @@ mod tests {
                 write(&engine, changes);
                 match below(3) {
                     0 => checkpoint(&engine),
-                    // As after a checkpoint that failed.
+                    // Set the changes aside for a checkpoint without writing them, which is the state after a failed checkpoint.
                     1 => drop(engine.inner.checkpointer.freeze(false)),
                     _ => {}
                 }

@@ -1,8 +1,8 @@
 //! The storage engine of one disk: [`Engine`] is the whole public surface of storage.
 //!
-//! The engine stores three kinds of data, and acknowledges each write only when it is durable. A *row* is the accepted state of a
-//! register; the highest ballot wins. A *chunk* is a piece of a large body. A *fact* is a small value that only rises, such as a
-//! partition's epoch.
+//! The engine stores three kinds of data, and acknowledges each write only when it is durable. A *row* is this replica's value
+//! for one object key or upload part. It carries a Paxos ballot, and of two rows for one key, the one with the higher ballot
+//! wins. A *chunk* is a piece of a large body. A *fact* is a small value that only rises, such as a partition's epoch.
 //!
 //! Voting and garbage collection belong to the node above. The engine looks into a row only to list it (`index/lists.rs`), to
 //! count usage, and to recognise deletes on a full disk. See docs/internals/design/disks.md.
@@ -246,20 +246,22 @@ impl Engine {
         Commit { done }
     }
 
-    /// Returns the facts that are stored for a partition, such as its floor and its epochs.
+    /// Returns the metadata that this disk stores for a partition, such as the partition's epoch (membership version) and when
+    /// the disk joined it.
     #[must_use]
     pub fn partition(&self, partition: PartitionId) -> PartitionFacts {
         partition_facts(&self.inner.store, partition)
     }
 
-    /// Returns a counter that rises whenever a fact (a floor, an epoch, a generation and so on) changes.
+    /// Returns a counter that rises whenever the stored metadata of any partition or bucket changes, for example a partition's
+    /// epoch.
     #[must_use]
     pub fn fact_changes(&self) -> u64 {
         self.inner.store.state.read().fact_changes
     }
 
-    /// Returns the highest join epoch under which this disk may no longer vote in a partition, or `None` if it has never lost its
-    /// identity there.
+    /// Returns the epoch up to which this disk's membership of a partition is void, for example because the disk lost data. The
+    /// disk may vote there only if it has joined at a later epoch. Returns `None` if no membership was ever voided.
     #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
@@ -267,13 +269,15 @@ impl Engine {
         lost.time.0.checked_sub(1).map(Epoch)
     }
 
-    /// The highest generation stored for a bucket, or 0.
+    /// Returns a bucket's generation, or 0 if none is stored. The generation is a counter that rises when the bucket is removed
+    /// or a setting that governs requests changes.
     #[must_use]
     pub fn generation(&self, bucket: BucketId) -> Generation {
         Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
     }
 
-    /// Returns the stored generations of up to `limit` buckets, in id order, starting after `after`.
+    /// Returns the stored generations (counters of changes to a bucket's settings) of up to `limit` buckets, in id order,
+    /// starting after `after`.
     #[must_use]
     pub fn generations(
         &self,
@@ -296,13 +300,15 @@ impl Engine {
         found
     }
 
-    /// Returns the promise horizon that was found at startup. No earlier run has promised a ballot beyond this time.
+    /// Returns the promise horizon as it was at startup: an upper bound on the timestamps of all Paxos ballots that this disk
+    /// promised before the restart.
     #[must_use]
     pub fn horizon_found(&self) -> Timestamp {
         self.inner.horizon_found
     }
 
-    /// Returns the promise horizon that is stored now: the time beyond which this disk has promised no ballot.
+    /// Returns the promise horizon that is stored now: an upper bound on the timestamps of all Paxos ballots that this disk has
+    /// promised.
     #[must_use]
     pub fn horizon_recorded(&self) -> Timestamp {
         self.inner.store.anchor.lock().facts.horizon
@@ -316,7 +322,8 @@ impl Engine {
         self.inner.store.write_anchor(horizon)
     }
 
-    /// Durably stores a promise horizon: the time up to which this disk may promise ballots. Never lowers the stored horizon.
+    /// Durably raises the promise horizon. The disk may then promise Paxos ballots with timestamps up to `horizon`, without
+    /// storing each promise. A lower value than the stored one changes nothing.
     ///
     /// # Errors
     /// `WritesClosed`, `Full`.
@@ -333,8 +340,8 @@ impl Engine {
         self.free_bytes() < self.reserve_bytes()
     }
 
-    /// Whether a copy of a chunk or body would be accepted: repair may use the upper half of the reserve. Call this before
-    /// fetching the bytes.
+    /// Whether the disk would accept a chunk or body that repair copies from another replica. Unlike clients, repair may use half
+    /// of the disk's reserved free space. Call this before fetching the bytes.
     #[must_use]
     pub fn has_room_for_copies(&self) -> bool {
         self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
@@ -428,12 +435,14 @@ impl Engine {
     /// Rebuilds one piece of the index's secondary lists, which save background jobs from scanning the whole index. Returns
     /// whether there is more to do.
     ///
-    /// The lists need rebuilding after a release without lists has run, after the disk was full, and after the index was copied.
+    /// The lists need rebuilding after an older Ringfort version has used the disk, after the disk was full, and after the index
+    /// was copied to a new file.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.
     pub async fn list_once(&self) -> Result<bool, EngineError> {
-        // Require headroom, or a nearly full disk would rebuild the lists over and over.
+        // Require twice the reserve to be free. The index drops its secondary lists when the disk is full, so without this margin
+        // a nearly full disk would drop and rebuild them over and over.
         let wanted = self.reserve_bytes().saturating_mul(2);
         self.on_a_thread(move |inner| {
             let has_room = inner.store.has_room_for_lists(wanted);
@@ -467,7 +476,7 @@ impl Engine {
         .await
     }
 
-    /// Makes compaction reclaim garbage now. While the amount of data is steady, it otherwise waits until space runs short.
+    /// Makes compaction reclaim garbage now. By default, if clients only overwrite data, compaction waits until space runs short.
     pub fn want_room(&self) {
         self.inner.reclaimer.want_room();
     }
@@ -488,7 +497,8 @@ impl Engine {
         self.inner.queue.waits().await;
     }
 
-    /// Writes the last synced position to the anchor file, as an idle writer thread would. For an engine without threads.
+    /// Durably notes in the anchor file how far the log is synced. The writer thread does this whenever it is idle; an engine
+    /// without threads needs this call instead.
     pub fn quiet(&self) {
         if let Some(writer) = &*self.inner.writer.lock() {
             writer.on_quiet();

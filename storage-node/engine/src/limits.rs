@@ -1,4 +1,5 @@
-//! The ways in which async tasks wait for a disk. Each has a limit per disk, so a hung disk holds a bounded number of threads.
+//! Limits how many operations of each kind (reads, scans, lookups, upkeep) may wait for one disk, so that a hung disk blocks only
+//! a bounded number of threads.
 //!
 //! Callers beyond a limit queue without a thread, and are refused once the disk is known to hang. A permit is held until the work
 //! has ended, even if its caller has left.

@@ -1,13 +1,14 @@
-//! Helps a disk that copies from this one to read in log order, which saves seeks: locates records, and prefetches neighbouring
-//! ones together.
+//! Helps another disk to copy data from this one with few seeks. This module tells it where records lie, so that it can request
+//! them in log order, and prefetches neighbouring records together.
 
 use crate::segment::location::{BodyExtent, Position};
 use crate::{Engine, EngineError, StoredRow};
 use ringfort_wire::message::RecordName;
 
 impl Engine {
-    /// Returns a key for each record that sorts by its position in the log. Stops early if the time slice runs out. The key is
-    /// zero for a row without a body, an absent record, and a chunk whose segment is damaged or missing.
+    /// Returns a sort key for each of `records`, such that reading them in that order follows the log. The result is shorter than
+    /// `records` if time runs out. The key is zero if there is nothing to read: the record is absent, is a row without a body, or
+    /// is a chunk in a damaged or missing segment.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.

@@ -1,8 +1,8 @@
 //! Looks up a row in two steps, so that a caller never waits for the disk while it holds a lock. [`Engine::find_row`] reads the
 //! index file before the lock is taken. Under the lock, [`Engine::row_now`] checks in memory whether the row has changed since.
 //!
-//! Changes after a lookup stay in memory until a checkpoint writes them to the file, so the row that was found is valid until a
-//! checkpoint finishes.
+//! This works because every change stays in memory until a checkpoint has written it to the file. If a checkpoint finishes
+//! between the two steps, a change may have left memory unseen, and the caller may have to repeat the lookup.
 
 use super::Engine;
 use super::index::rows::{RowTable, index_key};
@@ -25,13 +25,15 @@ pub struct FoundRow {
 pub enum RowLookup {
     /// The current row, or `None` if nothing is stored.
     Is(Option<StoredRow>),
-    /// Memory alone cannot tell; look the row up again.
+    /// A checkpoint has finished since the row was found, so memory no longer shows whether the row has changed. Look it up
+    /// again.
     Unknown,
 }
 
 impl Engine {
-    /// Looks up a register's row, which may mean waiting for the disk. Pass the result to [`Engine::row_now`] to get the current
-    /// row.
+    /// Looks up a row, which may mean waiting for the disk. A concurrent write can make the result stale. So take the lock that
+    /// excludes such writes afterwards, and pass the result to [`Engine::row_now`], which checks for changes without reading the
+    /// disk.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -43,7 +45,8 @@ impl Engine {
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             RowSource::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
-            // If compaction removes its segment meanwhile, the row has changed, so `row_now` will not return this one.
+            // Compaction may delete the row's segment between these two lookups. That is harmless: compaction moves the row
+            // first, which counts as a change, so `row_now` will not return this stale result.
             RowSource::Below => self
                 .in_place(|| store.reading(|| store.index.row(at.0, &at.1)))?
                 .map(|row| {

@@ -100,7 +100,8 @@ impl Engine {
         }
 
         if names.iter().any(|name| *name == segment_name(FIRST)) {
-            // The anchor is created last. Without one, a non-empty segment means that a disk has lost its anchor.
+            // The anchor file is the last file that a new disk gets. So if it is missing and the first segment is empty, creation
+            // was interrupted. If the segment holds data, this is a used disk that has lost its anchor file.
             let ids = (DiskId::default(), ClusterId::default());
             let file = disk.open(&segment_name(FIRST)).map_err(cannot())?;
             let file = SegmentFile::open(file, ids, FIRST).map_err(cannot())?;
@@ -118,7 +119,7 @@ impl Engine {
         anchor.map(|anchor| anchor.facts.disk_id)
     }
 
-    /// Returns the disk and cluster ids in a folder's anchor. Returns `None` if the anchor is missing or corrupt. Blocks.
+    /// Returns the disk and cluster ids from a folder's anchor file. Returns `None` if that file is missing or corrupt. Blocks.
     ///
     /// # Errors
     /// `Io` if a system call fails.
@@ -205,7 +206,8 @@ impl Engine {
             report,
         } = opened;
         let options = store.options.clone();
-        // Recovery has written the horizon to both slots of the anchor without raising it, so this is the value that it found.
+        // Recovery rewrites the anchor file but never raises the promise horizon in it, so this is still the value from before
+        // the restart.
         let horizon_found = store.anchor.lock().facts.horizon;
         let room = usize::try_from(options.queue_bytes).unwrap_or(Semaphore::MAX_PERMITS);
         let reclaimer = Compactor::new(
@@ -213,7 +215,7 @@ impl Engine {
             Arc::clone(&queue),
             Arc::clone(&checkpointer),
         );
-        // The replay may have left enough changes for a checkpoint.
+        // Request a checkpoint if replaying the log has already put enough changes in memory.
         checkpointer.note_appended(0);
 
         let inner = Inner {

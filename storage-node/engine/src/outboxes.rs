@@ -24,7 +24,8 @@ impl Engine {
         let range = (from.as_ref().map(Vec::as_slice), Bound::Unbounded);
 
         let keys = store.reading(|| {
-            // One lock covers the memory and the snapshot, so that a checkpoint in between hides nothing.
+            // Read the in-memory changes and take the index snapshot under one lock. Otherwise a checkpoint could move keys from
+            // memory to the file in between, and both reads could miss them.
             let (mut keys, snapshot) = {
                 let state = store.state.read();
                 let tables = state.frozen.as_deref().into_iter().chain([&state.active]);

@@ -1,7 +1,7 @@
 //! Hash maps that keep neighbouring partitions next to each other in memory.
 //!
-//! A sweep looks up all partitions in order. With random hashes, each lookup misses the processor's cache. Partition numbers are
-//! dense and no client chooses them, so they can be their own hashes.
+//! The periodic comparison of replicas looks up all partitions in order. With random hashes, each lookup misses the processor's
+//! cache. Partition numbers are dense and no client chooses them, so they can be their own hashes.
 
 use ringfort_ring::id::PartitionId;
 use std::collections::HashMap;

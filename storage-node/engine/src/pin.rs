@@ -1,4 +1,5 @@
-//! A pin makes a running disk safe to copy: it closes the newest segment, lists all closed ones, and pauses compaction.
+//! A *pin* lets a backup tool copy a disk's files while the disk is in use. Pinning starts a new segment, lists all earlier
+//! segments in a file, and pauses compaction.
 //!
 //! The listed segments then neither change nor vanish, and together they hold the disk's state at the moment of the pin.
 //!
@@ -21,7 +22,7 @@ const PIN_NAME: &str = "pin";
 const NEXT_NAME: &str = "pin-next";
 const MAGIC: &[u8] = b"RFPIN001";
 
-/// The content of a disk's file `pin`.
+/// The contents of the file `pin`, which lists the segments that are kept unchanged for a backup.
 #[derive(Clone, Debug)]
 pub(crate) struct PinFile {
     pub(crate) status: PinStatus,
@@ -87,7 +88,8 @@ impl PinSlot {
         let has_file = names.iter().any(|name| name == PIN_NAME);
         let pin = has_file.then(|| PinFile::read(disk));
         let status = pin.flatten().map(|it| it.status);
-        // The first start after a restore removes the pin. Restoring to that pin again would undo all writes from now on.
+        // If the disk was just restored from a backup, delete the backup's pin file. Otherwise an operator could restore to that
+        // pin a second time, which would undo all writes made from now on.
         let status = status.filter(|it| it.state != PinState::Restored);
         if has_file && status.is_none() {
             PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
@@ -102,8 +104,8 @@ impl PinSlot {
         self.status.lock().filter(|it| it.state == PinState::Held)
     }
 
-    /// Returns a guard that delays new pins while compaction unlinks a segment. Fails if the disk is pinned, which happens
-    /// when a pin is taken in the middle of a compaction step.
+    /// Returns a guard that keeps a backup from pinning the segments while compaction unlinks one of them. Fails if they are
+    /// already pinned, which happens when a backup begins in the middle of a compaction step.
     pub(crate) fn exclude(&self) -> Result<MutexGuard<'_, ()>, EngineError> {
         let changing = self.changing.lock();
         match self.held() {
@@ -116,7 +118,8 @@ impl PinSlot {
 }
 
 impl Store {
-    /// Ends the pin with the state that `next` returns, or leaves it alone if that is `None`. Returns the previous status.
+    /// Ends the backup pin, so that compaction can resume. `next` receives the pin's status and returns its final state, or
+    /// `None` to leave the pin unchanged. Returns the previous status.
     fn end_pin(
         &self,
         next: impl Fn(PinStatus) -> Option<PinState>,
@@ -147,8 +150,8 @@ impl Store {
 }
 
 impl Engine {
-    /// Pins the segments that hold all writes acknowledged so far, and returns the new pin's status. If the disk is already
-    /// pinned, returns the status of the existing pin instead.
+    /// Pins the segments that hold all writes acknowledged so far, which keeps them unchanged while a backup copies them. Returns
+    /// the new pin's status. If the disk is already pinned, returns the status of the existing pin instead.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
@@ -205,7 +208,8 @@ impl Engine {
         .await
     }
 
-    /// Ends the pin if it has expired or the disk is full. Returns the status of the most recent pin, even if it has ended.
+    /// Ends the backup pin (which pauses compaction) if it has expired or the disk is full. Returns the status of the most recent
+    /// pin, even if it has ended.
     ///
     /// # Errors
     /// `Io`.
@@ -223,7 +227,8 @@ impl Engine {
         Ok(*self.inner.store.pin.status.lock())
     }
 
-    /// Ends the pin. Returns its previous status, which tells the caller whether the pin held throughout the backup.
+    /// Ends the backup pin, so that compaction can resume. Returns its previous status, which tells the caller whether the pin
+    /// held throughout the backup.
     ///
     /// # Errors
     /// `Io`.

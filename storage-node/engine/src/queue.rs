@@ -1,7 +1,9 @@
-//! The log's write queue: mutations in submission order, and compaction's copies.
+//! The log's write queue. It holds mutations in the order of their submission, and the live records that compaction is copying
+//! out of old segments.
 //!
-//! The only exception to that order is that rows may overtake large chunks. Nothing else may move, because a new epoch or
-//! generation must reach the log after every write that was admitted before it.
+//! The only exception to that order is that rows may overtake large chunks. Nothing else may be reordered. A record that raises a
+//! partition's epoch or a bucket's generation shuts out older writes, so it must reach the log after every write that was
+//! admitted before it.
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
@@ -21,8 +23,8 @@ const LARGE_CHUNK_BYTES: u64 = 256 << 10;
 const PASSING_BYTES_MAX: u64 = 1 << 20;
 /// How long the writer waits for an upload's next chunk. At 1 Gbit/s, a chunk takes 36 ms to arrive.
 const NEXT_CHUNK_WITHIN: Duration = Duration::from_millis(60);
-/// The longest time that queued rows wait for more rows to share their sync: about one rotation of a spinning disk. They stop
-/// waiting at [`WAITING_ROWS_BYTES_MAX`], which takes about as long to write.
+/// The longest time that queued rows wait for more rows to share their sync: about one rotation of a spinning disk. The wait also
+/// ends once [`WAITING_ROWS_BYTES_MAX`] bytes are queued, because writing that much takes about one rotation too.
 const NEXT_ROWS_WITHIN: Duration = Duration::from_millis(8);
 const WAITING_ROWS_BYTES_MAX: u64 = 1 << 20;
 
@@ -43,9 +45,10 @@ pub struct QueuedRecord {
 pub(crate) enum RecordSource {
     /// A new record, which gets the next sequence number.
     Submitted,
-    /// A new link. The writer points it at the bytes of the chunk `source`.
+    /// A new link: a chunk that shares the bytes of the chunk `source`. The writer looks up where those bytes are.
     Linked { source: ChunkId },
-    /// Compaction copies the record at `from` forward, if it is still live.
+    /// A record that compaction copies from `from` to the end of the log. The writer skips it if the original has been superseded
+    /// meanwhile.
     Copied { sequence: u64, from: Location },
     /// A record from the end of the log that may not be durable, and that recovery therefore appends again.
     Recovered { sequence: u64 },
@@ -90,8 +93,8 @@ impl QueueState {
     /// Returns how much longer the writer should wait so that more records can share the next sync, or `None` if it should commit
     /// now.
     ///
-    /// Queued rows wait for the next rows of the last commit's clients. Queued large chunks wait for the rest of their uploads. A
-    /// record of any other kind ends the wait.
+    /// If only rows are queued, the writer waits for the clients that it has just acknowledged to send their next rows. If only
+    /// large chunks are queued, it waits for more chunks of those uploads. A record of any other kind ends the wait.
     fn patience(&self, stream: Option<StreamWait>, now: Instant) -> Option<Duration> {
         let has_only = |kind: fn(&QueuedRecord) -> bool| self.submitted.iter().all(kind);
         let lacks_rows = self.submitted.len() < self.rows_expected;
@@ -139,7 +142,7 @@ pub enum Wakeup {
 pub struct WriteQueue {
     waiting: Mutex<QueueState>,
     wake: Condvar,
-    /// Replaces `wake` in an engine without a writer thread.
+    /// Wakes the task that drives the engine, if there is no writer thread. A writer thread is woken through `wake` instead.
     driver: Notify,
 }
 
@@ -196,8 +199,9 @@ impl WriteQueue {
 
     /// Removes and returns the next item, if `fits` accepts it.
     ///
-    /// Compaction's copies come first. The writer checks a copy against the index, which shows only earlier commits. So a write
-    /// that could supersede the copy must not precede it within one commit.
+    /// Records that compaction is copying are returned before new writes. The writer asks the index whether such a record is
+    /// still live, and the index reflects only finished commits. If a newer write of the same key came earlier in the same
+    /// commit, that check would miss it.
     pub(crate) fn pop_if(&self, fits: impl FnOnce(&QueuedRecord) -> bool) -> Option<QueuedRecord> {
         let mut waiting = self.waiting.lock();
         let from_copies = !waiting.copies.is_empty();
@@ -254,7 +258,7 @@ impl WriteQueue {
     }
 
     /// Notes that `count` clients will probably send another row soon. Call this just before a commit acknowledges their rows.
-    /// The writer waits for them no longer than that commit `took`.
+    /// The writer may then delay its next commit for those rows, but by no more than `took`, the duration of this commit.
     pub(crate) fn expect_rows(&self, count: usize, took: Duration) {
         let mut waiting = self.waiting.lock();
         waiting.rows_expected = waiting.submitted.len() + count;

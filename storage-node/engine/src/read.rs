@@ -29,7 +29,7 @@ pub struct ListedRow {
 }
 
 impl Engine {
-    /// Returns a register's durable row, if any. Reads only memory and the index file, never a segment.
+    /// Returns the durable row for `key`, if any. Reads only memory and the index file, never a segment.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -70,7 +70,7 @@ impl Engine {
         .await
     }
 
-    /// Returns a bucket's object registers, in byte order of their keys. Excludes parts.
+    /// Returns the rows of a bucket's objects, in byte order of their keys. The parts of multipart uploads are not included.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -89,8 +89,8 @@ impl Engine {
         self.in_place(|| self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key)))
     }
 
-    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`. If `is_sparse`, it may skip rows
-    /// that mention no upload.
+    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`. Set `is_sparse` when listing
+    /// multipart uploads: the scan may then skip rows that mention no upload.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -131,7 +131,7 @@ impl Engine {
         listed.collect()
     }
 
-    /// Returns one upload's part registers above `after_number`, ordered by number.
+    /// Returns the rows of one multipart upload's parts, ordered by part number, starting after `after_number`.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -201,8 +201,9 @@ impl Engine {
         Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
     }
 
-    /// Returns the ids of the pieces (fragments or a whole copy) that this disk holds of an erasure-coded chunk. For any other
-    /// chunk, returns its own id without checking that it is stored here.
+    /// Returns the ids under which this disk stores data of `chunk`. For an erasure-coded chunk, each fragment and any whole copy
+    /// has its own id, and this returns those that are here. For any other chunk, it returns just `chunk`, without checking that
+    /// it is stored here.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -313,8 +314,8 @@ impl Engine {
 }
 
 impl Inner {
-    /// Asks a spinning disk for a whole range of a chunk at once. The kernel's read-ahead would ask piece by piece, and the disk
-    /// would seek to other requests in between.
+    /// On a spinning disk, prefetches `range` of a chunk with one request. The kernel's read-ahead would issue several smaller
+    /// requests, and the disk would seek away to serve other readers between them.
     fn prefetch(&self, segment: &SegmentFile, chunk: &ChunkEntry, range: &Range<u32>) {
         /// If the range starts within this many bytes of the record's head, reading through from the head costs less than a
         /// second seek.
@@ -353,8 +354,8 @@ impl Inner {
     }
 }
 
-/// Returns how many extra bytes to read before a long range, so that the read continues where the last one ended. `reached` is
-/// the segment and offset of that end, and is updated.
+/// Returns how many bytes earlier a long read should start, so that it continues where the previous one ended and needs no seek.
+/// `reached` is the end of the previous read, and this function updates it.
 ///
 /// Requests for neighbouring fragments often arrive out of order, and reading through a fragment costs about as much as seeking
 /// past it.

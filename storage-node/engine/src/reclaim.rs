@@ -1,12 +1,12 @@
 //! Compaction: frees the space of segments that hold too much garbage.
 //!
 //! It copies the live records to the end of the log, syncs, writes a durable checkpoint, and only then unlinks. After a crash in
-//! between, the work is simply repeated. Copies keep their sequence and go through the single writer, which drops those that are
-//! no longer live.
+//! between, the work is simply repeated. The copied records keep their sequence numbers and go through the single writer, which
+//! drops those that are no longer live.
 //!
-//! A removal's record is copied forward as long as a segment started before the removal may hold what it removed. Without it, a
-//! rebuild would bring the removed data back. So that cold segments do not keep removals alive forever, the oldest segment is
-//! compacted, however little garbage it has, once there are many removals.
+//! A *removal* is a log record that deletes a row or chunk. It must be kept while an older segment may still hold the deleted
+//! data, or a rebuild of the index would bring that data back. An old segment that is never compacted would thus keep all later
+//! removals alive. So once removals pile up, the oldest segment is compacted, however little garbage it has.
 
 mod links;
 mod removals;
@@ -39,22 +39,24 @@ use std::sync::atomic::Ordering;
 use threshold::{Garbage, GarbageThreshold, LiveLevel};
 use tokio::sync::oneshot;
 
-/// If removals exceed this percentage of the log, the oldest segment is compacted so that they can be dropped.
+/// If the records that remove rows or chunks exceed this percentage of the log, the oldest segment is compacted. Such a record
+/// can be dropped only once all older segments are gone.
 const REMOVALS_PERCENT: u64 = 5;
-/// How many bytes of copies compaction queues before it waits for the writer.
+/// How many bytes of live records compaction queues for copying before it waits for the log's writer.
 const COPY_AT_ONCE: u64 = 4 << 20;
-/// How many copies compaction queues before it waits for the writer. A small record takes several times its size in memory, and
-/// clients' writes wait behind all queued copies.
+/// How many live records compaction queues for copying before it waits for the log's writer. The count needs its own limit
+/// because a small record takes several times its size in memory, and clients' writes wait behind all these records.
 const COPIES_AT_ONCE_MAX: usize = 1_024;
-/// How many emptied segments may wait for one checkpoint.
+/// The maximum number of segments that compaction has emptied but not yet deleted. Deleting a segment needs a checkpoint first,
+/// so several wait to share one.
 const EMPTIED_MAX: u64 = 8;
 
 /// The point at which the next step of compaction resumes.
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
-    /// The last link into the segment that has been handled, or `None` once all have been. Links are handled before `work`
-    /// begins.
+    /// Before `work` begins, each link (a chunk that shares bytes stored in this segment) gets its own copy of the bytes. This is
+    /// the last link that has been handled, or `None` once all have been.
     links: Option<LinkKey>,
     work: CompactionStage,
 }
@@ -64,8 +66,8 @@ struct Cursor {
 enum CompactionStage {
     /// Copy the segment's live records to the end of the log, starting at this offset.
     Copy(u64),
-    /// The segment has unreadable bytes, which may have been removals. Scan older segments from this position, and write those
-    /// removals again.
+    /// The segment has unreadable bytes, which may have been records that removed rows. Scan the older segments from this
+    /// position, and write a new removal for each deleted row that they still hold.
     Remove(Position),
     /// Delete the segment's file.
     Unlink,
@@ -79,15 +81,15 @@ pub(crate) struct Compactor {
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
     level: Mutex<LiveLevel>,
-    /// The emptied segments that wait to be deleted. Each maps to the number of the last checkpoint that began before it was
-    /// empty, and needs a later checkpoint.
+    /// The segments that compaction has emptied but not yet deleted. Each maps to the number of the latest checkpoint that had
+    /// begun when it became empty. A segment may be deleted once a checkpoint with a higher number is durable.
     emptied: Mutex<BTreeMap<u64, u64>>,
     /// Deleted segments, kept open until their readers have finished. Closing the last handle frees the file's blocks, which is
     /// slow, so compaction does that rather than a request.
     unlinked: Mutex<Vec<Arc<SegmentFile>>>,
 }
 
-/// A batch of copies for the writer, and the channels that report their outcomes.
+/// A batch of records that compaction hands to the log's writer, and the channels that report whether each was written.
 #[derive(Default)]
 struct InFlight {
     items: Vec<QueuedRecord>,
@@ -105,8 +107,9 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
 /// Whether compacting a segment would gain nothing, because its garbage is only padding that a copy would have too. `new_bytes`
 /// is the size of new segments.
 fn is_only_padded(state: &State, segment: &SegmentState, new_bytes: u64) -> bool {
-    // Copies keep their sequence numbers, so this segment holds only copies and nothing has changed since. Skipping it keeps an
-    // idle disk from copying the same records forever.
+    // No sequence number has been used since this segment was started. So it holds only records that compaction copied (they keep
+    // their old numbers), and none has become garbage. Skipping such a segment keeps an idle disk from copying the same records
+    // forever.
     let is_fresh_copy = segment.file.first_sequence >= state.next_sequence;
     let stays_tiny = new_bytes < 4 * HEADER_LEN && garbage_of(segment).bytes < 4 * COMMIT_ALIGN;
     segment.live_bytes > 0 && (is_fresh_copy || stays_tiny)
@@ -163,7 +166,8 @@ impl Compactor {
         let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
         self.free_unlinked();
-        // Charge the copies to compaction's share of disk time here, because the writer thread's calls are charged to nobody.
+        // Charge the copied bytes to compaction's share of disk time here, because the writer thread's calls are charged to
+        // nobody.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
         if copied > 0 && self.store.does_seek() {
             let took = now(&*self.store.disk) - began;
@@ -176,8 +180,8 @@ impl Compactor {
         }
         let was_idle = done.as_ref().is_ok_and(|report| report.segment.is_none());
         if cursor.is_none() && !was_idle {
-            // Allow links into the segment again. The next step starts its segment from the beginning, so it finds any links made
-            // until then.
+            // No segment is being compacted now, so new chunks may link to bytes in any segment again. If a later step picks the
+            // same segment, it starts from the beginning, and so finds the links that were added meanwhile.
             *self.store.compacting.lock() = None;
         }
         done
@@ -238,7 +242,8 @@ impl Compactor {
             }
             None => {
                 if report.rot.is_empty() {
-                    // After a failure, resume from here. Starting over would copy the segment's removals again.
+                    // Save the cursor before deleting the segment, so that after a failure only the deletion is retried. Starting
+                    // over would copy the segment's removal records a second time.
                     let work = CompactionStage::Unlink;
                     *cursor = Some(Cursor { work, ..at });
                     let is_indexed = self.note_emptied(at.segment);
@@ -287,7 +292,8 @@ impl Compactor {
     /// Marks a segment as emptied. Returns whether a checkpoint has recorded that, so that its file may be deleted.
     fn note_emptied(&self, number: u64) -> bool {
         let mut state = self.store.state.write();
-        // A segment that is to be left was checked against the whole index instead: old indexes do not count removals separately.
+        // Only removal records may still count as live. Segments marked `is_to_be_left` are exempt, because a scan of the whole
+        // index has shown that they are empty. Their counters may disagree, since older indexes do not store `removal_bytes`.
         invariant!(
             state
                 .segments
@@ -296,16 +302,16 @@ impl Compactor {
             "segment {number} counts as emptied, but has live records"
         );
 
-        // The segment's removals have been copied or are obsolete. Once a checkpoint stores zero live bytes, a start no longer
-        // reports the file as missing.
+        // The remaining live bytes are removal records, which have been copied or are obsolete, so reset the count. Once a
+        // checkpoint has stored the zero, the file can be deleted without the next start reporting it as lost.
         state.segments.change(number, |it| it.live_bytes = 0);
         let mut emptied = self.emptied.lock();
         *emptied.entry(number).or_insert(state.stamp.number) < state.stored_stamp.number
     }
 
-    /// Chooses the segment with the most garbage, if that is enough to be worth it. Otherwise chooses the oldest segment, if it
-    /// keeps too many removals alive. Skips segments whose live data does not fit on the disk: copying would use the last free
-    /// space and reclaim nothing.
+    /// Chooses the segment with the most garbage, if that is enough to be worth it. Otherwise chooses the oldest segment, if too
+    /// many removal records must be kept while it exists. Skips segments whose live data does not fit on the disk: copying would
+    /// use the last free space and reclaim nothing.
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
@@ -403,12 +409,14 @@ impl Compactor {
         }
 
         in_flight.wait(&self.queue, drive)?;
-        // Any live record that the scan missed is in an unreadable range. Records repaired in the meantime now live elsewhere.
+        // If the index still points into this segment, the scan could not read those records, so report them as damaged. Records
+        // that were repaired meanwhile are not reported, because the index points at their new location.
         report.rot = self.live_records_left(segment.number)?;
         Ok(None)
     }
 
-    /// Flags a segment with unparsable bytes. They may have been removals, which are repeated before it is deleted.
+    /// Marks a segment as containing bytes that do not parse as records. Those bytes may have recorded the removal of rows, so
+    /// compaction writes such removals again before it deletes the segment.
     fn suspect(&self, number: u64) {
         let mut state = self.store.state.write();
         state.segments.change(number, |it| it.is_to_be_left = true);
@@ -419,15 +427,16 @@ impl Compactor {
         let Some(segment) = segment else {
             return Ok(Vec::new());
         };
-        // Copying a row, chunk or fact lowers the segment's live bytes, but copying a removal does not. So if only removals are
-        // still counted, everything has been copied.
+        // Copying a record out of the segment lowers `live_bytes`, except for removal records, which stay counted. So if
+        // `live_bytes` has fallen to `removal_bytes`, everything has been copied.
         if !segment.is_to_be_left && segment.live_bytes <= segment.removal_bytes {
             return Ok(Vec::new());
         }
         let in_it = |location: &Location| location.position.segment == number;
         let left = live_records(&self.store, &in_it)?;
         if left.is_empty() {
-            // The bytes that the scan missed held no live row, chunk or fact, so they may have been removals.
+            // The index points at nothing in this segment. Any bytes that the scan missed may still have been removal records,
+            // which the index does not track.
             self.suspect(number);
         }
         Ok(left.iter().map(LiveRecord::as_rot).collect())
@@ -485,8 +494,8 @@ impl Compactor {
         stays_open.map_err(io_failure("keep a segment open"))?;
         let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
         removed.map_err(io_failure("unlink a segment"))?;
-        // Forget the segment only after its deletion is durable. While a rebuild could still find the file, the removals of its
-        // records must stay live.
+        // Forget the segment only after its deletion is durable. Until then a crash could bring the file back, so compaction must
+        // keep the later records that mark its rows and chunks as removed.
         self.store.state.write().segments.remove(segment.number);
         self.emptied.lock().remove(&segment.number);
         self.unlinked.lock().push(Arc::clone(segment));
@@ -538,14 +547,15 @@ impl InFlight {
         });
     }
 
-    /// Hands all copies to the writer, and waits for them. They are queued together to get large commits, because the padding
-    /// after small commits would be new garbage.
+    /// Hands the batch of records to the log's writer, and waits until they are written. They are queued together to get large
+    /// commits, because the padding after small commits would be new garbage.
     fn wait(&mut self, queue: &WriteQueue, drive: &dyn Fn()) -> Result<(), EngineError> {
         queue.push_all(self.items.drain(..));
         drive();
         self.bytes = 0;
         for mut commit in self.commits.drain(..) {
-            // A caller-driven engine has finished by now. Its caller may be an async thread, which must not block.
+            // In an engine without a writer thread, `drive` has already written everything. Use `try_recv` first, because such an
+            // engine may run on an async thread, where `blocking_recv` is not allowed.
             let done = match commit.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => commit.blocking_recv().ok(),
                 Err(oneshot::error::TryRecvError::Closed) => None,

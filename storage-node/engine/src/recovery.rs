@@ -117,23 +117,25 @@ struct Recovery {
     is_rebuild: bool,
     /// Segments that the index lists but whose files are missing.
     missing: Vec<(u64, SegmentEntry)>,
-    /// Tracks which corrupt records were later removed, and therefore need no repair.
+    /// Tracks which corrupt records hold a row or chunk that was deleted later, and therefore need no repair.
     removals: Removals,
     /// The keys for which replaying in log order may pick the wrong row. A rebuild revisits them at the end.
     contested: ContestedKeys,
-    /// Whether this disk gives up its identity, and so its vote, in every partition.
+    /// Whether this disk must stop voting in all its partitions, and join them again as a new replica.
     gives_up_all: bool,
     /// Whether recovery has found something corrupt or missing. The consequences are recorded only at the end of recovery, so no
     /// checkpoint may be written before then: the next start would skip the damage without noticing it.
     has_unrecorded_damage: bool,
     /// Whether the inventory (the disk's list of needed segments) must be rewritten at the end of recovery, because it is empty
-    /// or lists missing segments. Missing segments must stay listed until their loss is recorded.
+    /// or lists missing segments. It cannot be rewritten earlier: if recovery crashed before recording the loss, the next start
+    /// would not notice the missing segments.
     is_inventory_outdated: bool,
     report: RecoveryReport,
 }
 
 impl Recovery {
-    /// Recovers everything above the checkpoint. If a suspect index caused an error, the reason is returned with it.
+    /// Replays the log after the last checkpoint, and returns the parts of the opened engine. On failure, returns the error
+    /// together with the reason to distrust the index, if there is one.
     fn finish(mut self) -> Result<RecoveredEngine, (EngineError, Option<String>)> {
         let store = Arc::clone(&self.store);
         let doubted = |error| (error, store.index_doubt.lock().clone());
@@ -318,7 +320,8 @@ impl Recovery {
             offset: record.location.position.offset + record.location.record_len(),
             ..record.location.position
         };
-        // The next record may belong to the same commit. That is fine: a replay can start between any two records.
+        // Advance the applied position after each record, so a checkpoint may fall in the middle of a group commit. That is safe,
+        // because the next replay can start between any two records.
         {
             let mut state = self.store.state.write();
             state.applied = state.applied.max(end);
@@ -332,7 +335,8 @@ impl Recovery {
             return Ok(());
         }
         match self.checkpointer.run_one() {
-            // Deletes can free space once the disk is open. Until then, keep the changes in memory.
+            // The disk has no room for a checkpoint. Keep the changes in memory and continue, because deletes can free space only
+            // once the disk is open.
             Err(EngineError::Full) => Ok(()),
             result => result,
         }
@@ -361,7 +365,7 @@ impl Recovery {
     }
 }
 
-/// The facts of a partition.
+/// Returns the metadata that this disk stores for a partition, such as its epoch.
 pub(crate) fn partition_facts(store: &Store, partition: PartitionId) -> PartitionFacts {
     store.state.read().facts.of_partition(partition)
 }

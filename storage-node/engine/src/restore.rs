@@ -1,4 +1,4 @@
-//! Turns a copy of a disk into a log that an ordinary start accepts.
+//! Restores a disk from a backup copy of its files, by repairing them so that the engine can open them normally.
 //!
 //! The files of a running disk are copied at different times, so its index and its anchor may not match its segments. A
 //! restore therefore drops the index, and overwrites damaged ranges ("holes") with records that have no effect. It then adds a
@@ -33,7 +33,7 @@ use superseded::DamagedPayloads;
 /// The size in bytes of a record that stores one fact, such as "this partition is lost".
 const FACT_LEN: usize = 2 * HEAD_LEN;
 
-/// How a copy was made.
+/// How the backup copy of a disk was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
     /// The files were copied one by one while the disk was in use. Anything may be missing.
@@ -92,7 +92,8 @@ impl Flaw {
 }
 
 impl DiskCopy {
-    /// Checks every record that is to be kept, unless the copy is atomic.
+    /// Opens a backup of a disk, and verifies every record that a restore would keep. An atomic backup (all files copied at one
+    /// instant) skips that verification.
     ///
     /// # Errors
     /// `InvalidData` if a pinned or atomic copy is incomplete or damaged; any system error.
@@ -118,8 +119,8 @@ impl DiskCopy {
             (CopyKind::Atomic, _) if log.synced().is_none() => {
                 return Err(invalid("its anchor is missing or damaged"));
             }
-            // Without a readable index or inventory, missing segments go unnoticed here. That is safe: a live copy is never
-            // reported as complete, and the next start checks an atomic copy again.
+            // Without a readable index or inventory, missing segments go unnoticed here. That is safe: a `Live` backup is never
+            // reported as complete anyway, and an `Atomic` one is checked again when the disk starts.
             _ => (there, log.missing_segments().unwrap_or_default()),
         };
 
@@ -151,14 +152,16 @@ impl DiskCopy {
         self.log.ids()
     }
 
-    /// Returns the time at which the disk was pinned, or `None` if it was copied without a pin.
+    /// Returns the time at which the disk's segments were pinned (frozen) for this backup, or `None` if they were copied without
+    /// a pin.
     #[must_use]
     pub fn pinned_at_ms(&self) -> Option<u64> {
         self.pin.as_ref().map(|it| it.status.at_ms)
     }
 
-    /// Returns the cluster's layout at the time of the pin, if the disk is being restored to its pin. The layout files in the
-    /// backup may be newer, and show partitions that moved after the pin.
+    /// Returns the cluster's layout (its assignment of partitions to disks) from the moment when the disk was pinned for the
+    /// backup. Returns `None` unless the disk is being restored to that moment. The layout files in the backup are no substitute,
+    /// because they may show partitions that moved later.
     #[must_use]
     pub fn pinned_layout(&self) -> Option<&Layout> {
         let pin = self.pin.as_ref().filter(|_| self.kind == CopyKind::Pinned);
@@ -245,7 +248,8 @@ impl DiskCopy {
         Ok(())
     }
 
-    /// Notes how to repair `flaw`, and lists it as a hole if it may have held acknowledged writes.
+    /// Notes how to repair `flaw`. If acknowledged writes may have been lost there, also adds a message for the operator to
+    /// `holes`.
     fn plan_repair(&mut self, flaw: &Flaw) {
         let Flaw { segment, from, .. } = *flaw;
         let name = segment_name(segment);
@@ -256,7 +260,8 @@ impl DiskCopy {
             return;
         }
 
-        // The active segment of a live copy has no end marker yet. That is a hole only if the log may have been synced further.
+        // A missing end marker is normal for the segment that was being written during an unpinned backup. Report it as damage
+        // only if the backup was pinned, or if the log may have been synced beyond this point.
         let offset = from.next_multiple_of(COMMIT_ALIGN);
         let end = Position { segment, offset };
         if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it) {
@@ -265,7 +270,7 @@ impl DiskCopy {
         self.open_ends.push((segment, from));
     }
 
-    /// Repairs the copy so that an engine can open it, and returns a message for each missing or damaged part.
+    /// Repairs the backup's files so that an engine can open it, and returns a message for each missing or damaged part.
     ///
     /// `layout` must be at least as new as any layout that the disk has seen. If the repair is interrupted, the disk does not
     /// open until the restore has been repeated.
@@ -275,8 +280,8 @@ impl DiskCopy {
     pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
         let disk = &*self.disk;
         if let Some(mut pin) = self.pin.clone() {
-            // Once a pinned segment has been repaired, a second check would find it intact although it has lost records.
-            // Dismiss the pin first, so that the copy can never pass for the pinned state.
+            // If any pinned segment needs repair, mark the pin as dismissed before repairing it. A repaired segment looks intact
+            // although it has lost records, so a second restore would otherwise mistake the backup for the complete pinned state.
             let gaps = self.gaps.iter().map(|it| it.0);
             let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
             pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
@@ -287,7 +292,8 @@ impl DiskCopy {
         }
 
         if self.kind == CopyKind::Atomic {
-            // An index that was kept on another device is not part of the atomic copy, so it may not match the log.
+            // If the backup has no index file, force a rebuild. An index on another device was not copied at the same instant as
+            // the log, so the two may not match.
             if !disk.list()?.iter().any(|name| name == INDEX_NAME) {
                 forget_index(disk)?;
             }
@@ -306,8 +312,8 @@ impl DiskCopy {
         if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
             horizon = pin.horizon;
             let names = disk.list()?;
-            // This includes segments older than the pin. A backup tool that never deletes files, such as rsync without
-            // `--delete`, keeps segments that compaction removed long ago.
+            // Set aside every segment that the pin does not list, whether newer or older than the pin. A backup tool that never
+            // deletes files, such as rsync without `--delete`, keeps segments that compaction removed long ago.
             let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
             for number in there.iter().filter(is_other) {
                 // Rename the segment instead of deleting it: it may hold the only copy of writes made after the pin.
@@ -320,7 +326,8 @@ impl DiskCopy {
             }
         }
 
-        // Padding sets a floor (the ballot up to which a replica refuses writes) of zero, which changes nothing.
+        // Overwrite each damaged range with valid records that have no effect. Each raises partition 0's floor (the ballot up to
+        // which it refuses writes) to zero, which changes nothing.
         for (number, gap) in &self.gaps {
             let nothing = std::iter::repeat((FactKey::Floor(PartitionId(0)), 0));
             write_facts(&self.segment(*number)?, gap.clone(), nothing)?;
@@ -329,7 +336,8 @@ impl DiskCopy {
             write_end_marker(&self.segment(*number)?, *end, 0, Position::default())?;
         }
 
-        // Mark the replica of every partition as lost, in a new segment.
+        // Add a segment that marks this disk's replica of every partition as lost. The backup lacks the disk's later votes, so
+        // the disk must not vote again until it has rejoined.
         let previous = there.last().copied().unwrap_or(0);
         let header = (previous + 1, self.last_sequence + 1, previous);
         let last = SegmentFile::create(disk, self.ids(), header, 0)?;

@@ -1,7 +1,8 @@
 //! Reads whatever a disk's log still holds, without an engine and without writing.
 //!
-//! Recovery refuses a disk with a hole, because that disk must not vote. This reader reports the hole and goes on. It also shows
-//! superseded and removed records: its caller decides which ones count.
+//! A normal start refuses a disk whose log has a *hole* (unreadable bytes that may have held acknowledged records), because such
+//! a disk must not vote. This reader reports the hole and goes on. It also shows superseded and removed records: its caller
+//! decides which ones count.
 
 use crate::anchor::Anchor;
 use crate::disk::Disk;
@@ -102,8 +103,8 @@ impl LogReader {
         self.ids
     }
 
-    /// Returns how far the log is known to be synced. Returns `None` if the anchor is lost, because the log may then have been
-    /// longer than what remains.
+    /// Returns how far the log is known to be synced. Returns `None` if the anchor file, which stores that position, is lost. The
+    /// log may then have been longer than what remains.
     #[must_use]
     pub fn synced(&self) -> Option<Position> {
         self.has_anchor.then_some(self.synced)
@@ -127,7 +128,7 @@ impl LogReader {
         self.segments.get(&segment)?.file.len().ok()
     }
 
-    /// Calls `visit` for each record and hole of a segment, until it returns `false`.
+    /// Calls `visit` for each record and each unreadable range of a segment, until `visit` returns `false`.
     ///
     /// # Errors
     /// `Unsupported` if a newer release wrote it. Any other error means that the rest of the file cannot be read.
@@ -191,7 +192,8 @@ impl LogReader {
             let listed = index.segments().map_err(describe)?;
             Ok(match index.checkpoint().map_err(describe)? {
                 Some(checkpoint) => missing_segments(listed, &checkpoint, &there),
-                // Compaction deletes nothing before the first checkpoint.
+                // The index has no checkpoint yet. Compaction deletes nothing before the first one, so every gap in the numbers
+                // is a missing segment.
                 None => (1..newest).filter(|it| !there.contains(it)).collect(),
             })
         });
@@ -205,8 +207,8 @@ impl LogReader {
         Ok(missing)
     }
 
-    /// Calls `visit` for each object row in the index file, until it returns `false`. These rows reveal what was in the log's
-    /// holes before the last checkpoint.
+    /// Calls `visit` for each object row in the index file, until it returns `false`. The index reflects the log up to the last
+    /// checkpoint, so it can tell which rows were in parts of the log that are now unreadable.
     ///
     /// # Errors
     /// Why the index cannot be read.
@@ -255,8 +257,8 @@ impl LogReader {
     }
 }
 
-/// Returns the highest synced position that any record of the segment names. Ignores read errors, which [`LogReader::scan`]
-/// reports later.
+/// Each record stores how far the log was synced when it was written. Returns the highest such position in `segment`. Ignores
+/// read errors, which [`LogReader::scan`] reports later.
 fn last_synced(segment: &SegmentFile) -> Option<Position> {
     let mut scanner = Scanner::to_salvage(segment).ok()?;
     let mut synced = None;

@@ -1,12 +1,13 @@
 //! Scrub: reads back everything on the disk in bounded pieces, even data that nobody requests.
 //!
-//! Segments are read in byte order, up to what is applied: heads, fields, payloads, digests of chunks. Only a record that the
-//! index still points at can be *rotten*, not one that compaction or a newer write has superseded. Bytes that are not a record at
-//! all are a [`CorruptLocation`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
-//! ([`Engine::leave_segments`]): its live records are copied and the file is removed, because a later rebuild of the index could
-//! not identify those bytes. The index file and the anchor have their own checks.
+//! Segments are read sequentially, up to the last record that is in the index. The scrub verifies each record's checksums, and
+//! each chunk's digest. Only a record that the index still points at can be *rotten*, not one that compaction or a newer write
+//! has superseded. Bytes that are not a record at all are a [`CorruptLocation`]; the index tells what they held
+//! ([`Engine::live_in`]). Such a segment is abandoned ([`Engine::leave_segments`]): its live records are copied and the file is
+//! removed, because a later rebuild of the index could not identify those bytes. The index file and the anchor have their own
+//! checks.
 //!
-//! Nothing here waits for writers or blocks them: each piece reads files, and looks up suspect records in the index. The caller
+//! Nothing here waits for writers or blocks them: each step reads files, and looks up suspect records in the index. The caller
 //! decides what to do about rot; [`Engine::restate`] is the part that needs no other replica.
 
 mod index;
@@ -81,11 +82,11 @@ impl Corruption {
 /// What a rotten record held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CorruptRecord {
-    /// A register. Its state is known from the index.
+    /// A row: the stored value of one object key or upload part. The index has an intact copy of its state.
     Row {
         /// The partition.
         partition: PartitionId,
-        /// The register.
+        /// The row's key.
         key: RowKey,
         /// Whether the row has an inline body. The index does not hold bodies, so only another replica can supply it.
         has_body: bool,
@@ -95,7 +96,7 @@ pub enum CorruptRecord {
         /// The chunk.
         id: ChunkId,
     },
-    /// A fact, such as a floor, bound, epoch or generation. Its value is known from the index.
+    /// A small value of a partition or bucket, such as a partition's epoch. The index has an intact copy of it.
     Fact,
 }
 
@@ -161,7 +162,8 @@ impl Engine {
         self.in_place(|| Ok(self.inner.location_now(rotten)? == Some(rotten.at)))
     }
 
-    /// Whether one or both slots of the anchor were bad. With `mends`, both are rewritten.
+    /// Verifies the anchor file, which stores its contents in two slots, and returns whether either slot was damaged. If so, and
+    /// `mends` is set, rewrites both.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`.
@@ -269,8 +271,8 @@ impl Inner {
         Ok(None)
     }
 
-    /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage. A chunk is
-    /// reported under each id that shares it.
+    /// Returns the damage to report for a scanned record. A record counts as damaged only if the index still points at it and a
+    /// second read fails too. If several chunks share the record's bytes, each is reported.
     fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Vec<Corruption>, EngineError> {
         if record.is_payload_good && !record.has_wrong_digest {
             return Ok(Vec::new());
@@ -317,12 +319,13 @@ impl Inner {
         Ok(rotten)
     }
 
-    /// The current location of this register, chunk or fact, according to the index.
+    /// Returns where the index now locates the data that `rotten` held, or `None` if that data has been removed.
     fn location_now(&self, rotten: &Corruption) -> Result<Option<Location>, EngineError> {
         Ok(match (&rotten.record, rotten.fact) {
             (CorruptRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
             (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| {
-                // A link depends on its own record and on its target's. Either may be the rotten one.
+                // A link (a chunk that shares another chunk's bytes) needs two records: its own, and the one with the bytes.
+                // Return its own if that is the damaged one.
                 let link = chunk.link.filter(|link| *link == rotten.at);
                 link.unwrap_or(chunk.location)
             }),
@@ -344,7 +347,8 @@ fn reads_back(file: &SegmentFile, rotten: &Corruption) -> Result<bool, EngineErr
         let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
         Ok(match (&entry, &rotten.record) {
             (Entry::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
-            // Do not compare ids: for a link, this record belongs to the chunk whose bytes it shares.
+            // Do not compare chunk ids. If the chunk is a link that shares another chunk's bytes, this record carries the other
+            // chunk's id.
             (Entry::Chunk { digest, .. }, CorruptRecord::Chunk { .. }) => {
                 matches_digest(digest, &payload)
             }

@@ -22,18 +22,18 @@ pub struct Totals {
     pub live_bytes: u64,
     /// The size of all records, live or not.
     pub(crate) written_bytes: u64,
-    /// The extra space that links (chunks that share another's bytes) would need as whole chunks: the amount by which each
-    /// segment's live bytes exceed its size.
+    /// The extra space that links (chunks that share another chunk's bytes) would need if each had its own copy. A link counts at
+    /// full size in its target segment's live bytes, so this sums up how far each segment's live bytes exceed its size.
     pub(crate) shared_bytes: u64,
 }
 
 impl Totals {
-    /// Returns the size that the log would have if every link were a whole chunk.
+    /// Returns the size that the log would have if chunks that share bytes (links) each had their own copy.
     pub(crate) const fn claimed_bytes(self) -> u64 {
         self.written_bytes + self.shared_bytes
     }
 
-    /// Returns `free_bytes` minus the space needed to turn every link into a whole chunk.
+    /// Returns `free_bytes` minus the space needed to give every link (a chunk that shares another chunk's bytes) its own copy.
     pub(crate) const fn unclaimed(self, free_bytes: u64) -> u64 {
         free_bytes.saturating_sub(self.shared_bytes)
     }

@@ -1,5 +1,6 @@
-//! Measures, without asserting, what a disk with three million small rows costs its node. The first run fills a folder with about
-//! 2.5 GB and exits as if killed; later runs measure. An interrupted run is resumed.
+//! A manual benchmark of what a disk with three million small rows costs its node. It asserts nothing. The first run fills a
+//! folder with about 2.5 GB and exits without shutting the engine down; if it is interrupted, the next run continues filling.
+//! Later runs take the measurements.
 //!
 //! `RINGFORT_FOLDER=/a/folder cargo test -p ringfort-engine --release --lib -- --ignored --nocapture three_million`
 #![allow(clippy::unwrap_used, reason = "test code")]

@@ -1,6 +1,6 @@
 //! An engine's shared state: the tables, the segments and the applied position, with methods to read them.
 //!
-//! Only durable records enter this state ([`Store::apply`]), so anything read here may be used in an answer.
+//! Only durable records enter this state ([`Store::apply`]), so anything read here is safe to send in a response.
 //!
 //! Lock order: `compacting`, `apply_gate`, `state`. The last two are never held across an fsync of the log, and `state` is never
 //! held across a read of the index file.
@@ -54,8 +54,8 @@ pub struct SegmentState {
     pub file: Arc<SegmentFile>,
     /// The offset just past the last record.
     pub end: u64,
-    /// The bytes that compaction would have to copy out of this segment. A chunk counts once more for each link to it, so this
-    /// may exceed the segment's size.
+    /// The bytes that compaction would have to copy out of this segment. Bytes that several chunks share count once for each of
+    /// those chunks, so this may exceed the segment's size.
     pub live_bytes: u64,
     /// The part of `live_bytes` taken by records of removals. Such a record stays live while an older segment may hold the
     /// removed data.
@@ -66,7 +66,8 @@ pub struct SegmentState {
     /// Whether compaction must empty this segment however little garbage it has, because some of its bytes no longer parse as
     /// records.
     pub(crate) is_to_be_left: bool,
-    /// Whether damage was found in this segment since startup. If so, no new link may point into it.
+    /// Whether damage was found in this segment since startup. If so, no new chunk may be stored as a link to bytes in this
+    /// segment.
     pub(crate) has_rot: bool,
 }
 
@@ -91,14 +92,14 @@ pub struct State {
     pub(crate) active: Memtable,
     pub(crate) frozen: Option<Arc<Memtable>>,
     pub facts: Facts,
-    /// How many times facts have changed since startup.
+    /// How many times the stored metadata of a partition or bucket, such as an epoch, has changed since startup.
     pub fact_changes: u64,
     pub segments: Segments,
     pub counts: TableCounts,
     /// Checksums of each partition's rows and chunks, which replicas compare to find their differences.
     pub digests: Digests,
     pub(crate) sums: Sums,
-    /// The id of this run of the disk, and the number of the last checkpoint that was begun.
+    /// Identifies the last checkpoint that was begun: its number, and the random id that was chosen when the disk was opened.
     pub(crate) stamp: Stamp,
     /// The last checkpoint that is known to be durable.
     pub(crate) stored_stamp: Stamp,
@@ -138,10 +139,10 @@ pub struct Store {
     pub watchdog: Arc<Watchdog>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub state: RwLock<State>,
-    /// Held while a commit is applied and while a checkpoint freezes the table. A checkpoint therefore holds whole commits, and
-    /// replaying the log after it counts nothing twice.
+    /// Held while a commit is applied and while a checkpoint takes its snapshot of the in-memory changes. A checkpoint therefore
+    /// holds whole commits, and replaying the log after it counts nothing twice.
     pub(crate) apply_gate: Mutex<()>,
-    /// The segment that is being compacted. No new link may point into it.
+    /// The segment that is being compacted. No new link (a chunk that shares another chunk's bytes) may point into it.
     ///
     /// The writer holds this lock from admitting a commit until it has applied it. So once compaction has stored its segment
     /// here, every link into that segment is in the index.
@@ -206,8 +207,8 @@ impl Store {
             let seen = self.state.read().row(at.0, &at.1);
             match seen {
                 RowSource::InMemory(row) => Ok(row),
-                // No lock is needed in between: the file shows the row as it was at the check above, or a newer state. Both are
-                // correct.
+                // The lock need not be held while the file is read. A concurrent checkpoint can only replace the row with a newer
+                // one, and either is a correct result.
                 RowSource::Below => self.index.row(at.0, &at.1),
             }
         })
@@ -277,8 +278,8 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the free bytes at the last check, minus the space set aside for links. A move, a rebuild or compaction writes each
-    /// link out as a whole chunk.
+    /// Returns the free bytes at the last check, minus the space set aside for links (chunks that share another chunk's bytes). A
+    /// link needs its own copy of the bytes once it is compacted or transferred to another disk.
     pub(crate) fn unclaimed_bytes(&self) -> u64 {
         let free = self.counters.free_bytes.load(Ordering::Relaxed);
         self.state.read().segments.totals().unclaimed(free)

@@ -1,5 +1,5 @@
-//! Running totals: each bucket's usage, for quotas, and each partition's live bytes, so that placement knows how much data a move
-//! transfers.
+//! Running totals: each bucket's usage, for quotas, and each partition's live bytes, so that the cluster knows how much data it
+//! would transfer by moving that partition to another disk.
 //!
 //! The totals are updated with the index, and each checkpoint stores them. If an older release has written a checkpoint without
 //! them, the disk recounts by scanning its index, a piece at a time. During that scan, a change updates the totals only if the
@@ -18,7 +18,7 @@ use ringfort_wire::message::Usage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Entries counted in one piece.
+/// How many index entries one step of a recount of the usage totals reads.
 const COUNTED_AT_ONCE: usize = 250;
 
 /// A disk's totals of usage and live bytes. The default value describes an empty disk.
@@ -115,9 +115,10 @@ pub(crate) fn is_counted(reached: &ScanPosition, kind: ListKind, key: &[u8]) -> 
 }
 
 impl Store {
-    /// Counts the next piece of the index. Returns whether there is more to count.
+    /// Adds the next `limit` index entries to a recount of the usage totals. Returns whether there is more to count.
     pub(crate) fn count_on(&self, limit: usize) -> Result<bool, EngineError> {
-        // Read the piece once without the lock, to bring it into memory. The second read blocks writes, but is then quick.
+        // Read the entries twice. The first read, without the lock, brings them into the cache. The second holds the lock and so
+        // blocks writes, but is then quick.
         self.next_piece(limit)?;
         let _applying = self.apply_gate.lock();
         let piece = self.next_piece(limit)?;

@@ -14,7 +14,8 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of syncs remembered. On a fast disk they span less than the window.
 const REMEMBERED: usize = 256;
 
-/// The sync time of a larger commit is scaled down to this size. Otherwise a healthy disk would look slow whenever it is busy.
+/// If a commit is larger than this, its sync time is scaled down in proportion, for example halved for twice the size. Otherwise
+/// a healthy disk would look slow whenever it is busy.
 const USUAL_COMMIT_BYTES: u64 = 2 << 20;
 /// A sync faster than this has made no seek. A spinning disk may manage that once by luck, but not [`QUICK_IN_A_ROW`] times in a
 /// row.

@@ -86,7 +86,7 @@ pub fn chunk(number: u32) -> Mutation {
     }
 }
 
-/// A link to the chunk that `source` stores.
+/// Returns a mutation that stores chunk `id` as a link, sharing the bytes of the chunk that `source` writes.
 pub fn link(id: ChunkId, source: &Mutation) -> Mutation {
     let Mutation::Chunk {
         id: source,

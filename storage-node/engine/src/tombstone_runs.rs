@@ -1,4 +1,5 @@
-//! A cache of long runs of version rows that hold no object, so that counting usage reads each run only once.
+//! Caches the key ranges in which all of an object's versions are deleted, so that usage accounting reads each such run of
+//! tombstones only once.
 //!
 //! When a key's newest version changes, usage counting reads the rows between the old and the new newest version. Suppose that a
 //! client keeps adding and deleting versions on top of one that stays. Without this cache, each write would read the tombstones
@@ -7,7 +8,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Rows read at a time. A shorter run is not worth remembering.
+/// How many rows a scan reads at a time. It is also the minimum length of a cached run of tombstones, because a shorter run is
+/// not worth remembering.
 const BATCH: usize = 32;
 /// How many runs a disk remembers.
 const RUNS_MAX: usize = 10_000;
@@ -77,7 +79,8 @@ impl TombstoneRuns {
         let Some(run) = run.filter(|run| run.rows >= BATCH) else {
             return;
         };
-        // Keep the ranges disjoint. The scan has missed any older run whose rows have all been garbage collected.
+        // Remove the cached runs that overlap the new one, to keep the ranges disjoint. Such a run can exist if all its rows have
+        // been garbage collected, because the scan then never came across it.
         while self.take_overlapping(&run.first, &run.last).is_some() {}
         if self.0.len() >= RUNS_MAX {
             self.0.clear();
@@ -106,7 +109,8 @@ mod tests {
         number.to_be_bytes().to_vec()
     }
 
-    /// Compares a scan with the rows, and returns how many it has read.
+    /// Asserts that a scan from `first` to `last` finds exactly the rows that hold an object. Returns how many rows the scan had
+    /// to read.
     fn check(runs: &mut TombstoneRuns, rows: &Rows, first: u64, last: u64) -> usize {
         let mut count = 0;
         let read = |from: Bound<Vec<u8>>, limit| {

@@ -19,20 +19,21 @@ use std::time::Duration;
 pub enum CachePolicy {
     /// Keep the record cached, because it is likely to be read soon.
     Keep,
-    /// Bypass the cache, because the record is old or readers ask another replica first.
+    /// Bypass the cache, because the record is unlikely to be read soon: it holds old data, or readers ask another replica first.
     Bypass,
 }
 
 /// One change, stored as one record: it survives a crash entirely or not at all.
 #[derive(Clone, Debug)]
 pub enum Mutation {
-    /// An accepted state of one register. For each key the highest ballot wins, regardless of order.
+    /// Stores the value that this replica has accepted for one object key or upload part. If a key is written several times, the
+    /// row with the highest Paxos ballot wins, regardless of the order of the writes.
     Row {
         /// The partition that the key belongs to.
         partition: PartitionId,
-        /// The partition's epoch when the row was accepted.
+        /// The partition's epoch (membership version) when the row was accepted.
         epoch: Epoch,
-        /// The register.
+        /// The object key or upload part that the row belongs to.
         key: RowKey,
         /// The ballot at which the state was accepted.
         ballot: Ballot,
@@ -43,7 +44,7 @@ pub enum Mutation {
     },
     /// Removes a row if it has exactly this ballot. Otherwise succeeds without effect.
     DropRow {
-        /// The register.
+        /// The key of the row to remove.
         key: RowKey,
         /// The ballot that the row must have to be removed.
         ballot: Ballot,
@@ -54,9 +55,9 @@ pub enum Mutation {
         id: ChunkId,
         /// The partition that the chunk belongs to.
         partition: PartitionId,
-        /// The partition's epoch when the chunk was accepted.
+        /// The partition's epoch (membership version) when the chunk was accepted.
         epoch: Epoch,
-        /// The chunk's owner.
+        /// The write or multipart upload that created the chunk.
         owner: ChunkOwner,
         /// The digest of `data`, as the sender computed it. Stored but not verified here.
         digest: [u8; 32],
@@ -68,13 +69,13 @@ pub enum Mutation {
     Link {
         /// The new chunk.
         id: ChunkId,
-        /// The partition of both chunks.
+        /// The partition of the new chunk. `source` must be in the same partition.
         partition: PartitionId,
-        /// The partition's epoch when the link was accepted.
+        /// The partition's epoch (membership version) when the link was accepted.
         epoch: Epoch,
-        /// The new chunk's owner.
+        /// The write or multipart upload that creates the new chunk.
         owner: ChunkOwner,
-        /// The digest of both chunks.
+        /// The digest of the shared bytes. It must equal the digest of `source`.
         digest: [u8; 32],
         /// The chunk that has the bytes. It may be a link itself.
         source: ChunkId,
@@ -84,11 +85,12 @@ pub enum Mutation {
         /// The chunk.
         id: ChunkId,
     },
-    /// Raises a partition's floor: the ballot at or below which the replica refuses everything. A lower value changes nothing.
+    /// Raises a partition's *floor*. The replica refuses every proposal whose ballot is at or below the floor. A value below the
+    /// stored one changes nothing.
     Floor {
         /// The partition.
         partition: PartitionId,
-        /// The floor.
+        /// The new floor: proposals with this ballot or a lower one are refused.
         ballot: Ballot,
     },
     /// Raises a partition's birth bound: the replica refuses new writes that began before this time. A lower value changes
@@ -96,21 +98,23 @@ pub enum Mutation {
     Bound {
         /// The partition.
         partition: PartitionId,
-        /// The bound.
+        /// The new bound: writes that began before this time are refused.
         bound: Timestamp,
     },
-    /// Raises a partition's epoch: the version of the layout that last changed its members. A lower value changes nothing.
+    /// Raises a partition's *epoch*: its membership version, taken from the cluster layout that last changed which disks hold it.
+    /// A value below the stored one changes nothing.
     Epoch {
         /// The partition.
         partition: PartitionId,
         /// The epoch.
         epoch: Epoch,
     },
-    /// Records the epoch at which this disk joined a partition (its identity there); a lower one changes nothing.
+    /// Records the epoch (membership version) at which this disk joined a partition. That epoch distinguishes this replica from
+    /// earlier ones on the same disk. A value below the stored one changes nothing.
     Joined {
         /// The partition.
         partition: PartitionId,
-        /// The join epoch.
+        /// The partition's epoch (membership version) at which this disk joined it.
         epoch: Epoch,
     },
     /// Records that this disk, a new member of a moving partition, has finished copying the partition's data. A lower epoch than
@@ -126,10 +130,11 @@ pub enum Mutation {
     Lost {
         /// The partition.
         partition: PartitionId,
-        /// The newest join epoch to end.
+        /// The disk must not vote if it joined the partition at this epoch or an earlier one.
         joined: Epoch,
     },
-    /// Raises a bucket's generation; a lower one changes nothing.
+    /// Raises a bucket's *generation*: a counter that rises when the bucket is removed or a setting that governs requests
+    /// changes. A value below the stored one changes nothing.
     Generation {
         /// The bucket.
         bucket: BucketId,
@@ -138,16 +143,16 @@ pub enum Mutation {
     },
 }
 
-/// What a replica durably stores for one register, as written by [`Mutation::Row`].
+/// What a replica durably stores for one object key or upload part, as written by [`Mutation::Row`].
 #[derive(Clone, Debug)]
 pub struct StoredRow {
     /// The ballot at which the row was accepted.
     pub ballot: Ballot,
-    /// The partition's epoch when the row was accepted.
+    /// The partition's epoch (membership version) when the row was accepted.
     pub epoch: Epoch,
     /// The partition that the key belongs to.
     pub partition: PartitionId,
-    /// The state.
+    /// The row's encoded value, without the inline body. The layer above the engine interprets it.
     pub state: Bytes,
     /// The location of the inline body. It holds the segment file open, so the body stays readable while this value lives. Do not
     /// keep rows for long: the space of an open file cannot be freed.
@@ -159,9 +164,9 @@ pub struct StoredRow {
 pub struct ChunkFacts {
     /// The partition that the chunk belongs to.
     pub partition: PartitionId,
-    /// The partition's epoch when the chunk was accepted.
+    /// The partition's epoch (membership version) when the chunk was accepted.
     pub epoch: Epoch,
-    /// The chunk's owner.
+    /// The write or multipart upload that created the chunk.
     pub owner: ChunkOwner,
     /// The digest of the bytes, as the sender computed it.
     pub digest: [u8; 32],
@@ -178,25 +183,28 @@ pub enum Ciphertext {
     File(FileRange),
 }
 
-/// What a partition replica holds besides rows. Values that were never written are zero.
+/// The metadata that a disk stores for one partition. Values that were never written are zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionFacts {
-    /// The ballot at or below which the replica refuses everything.
+    /// The replica refuses every proposal in this partition whose ballot is at or below this one.
     pub floor: Ballot,
     /// The birth bound: the replica refuses new writes that began before this time.
     pub bound: Timestamp,
-    /// The newest epoch adopted.
+    /// The partition's newest epoch (membership version) that this disk has adopted.
     pub epoch: Epoch,
-    /// The epoch at which this disk joined.
+    /// The epoch (membership version) at which this disk joined the partition.
     pub joined: Epoch,
-    /// The partition's newest epoch in which this disk finished copying as a new member (docs/internals/design/moves.md).
+    /// The latest epoch (membership version) in which this disk, as a new member, finished copying the partition's data from the
+    /// other replicas (docs/internals/design/moves.md).
     pub synced: Epoch,
-    /// The highest join epoch under which this disk may no longer vote, if any.
+    /// Set if this disk's membership of the partition was ever voided, for example because it lost data. The disk may vote only
+    /// if `joined` is later than this epoch.
     pub lost: Option<Epoch>,
 }
 
 impl PartitionFacts {
-    /// Whether this disk has lost its current identity in the partition, and so must not vote there.
+    /// Whether this disk's current membership of the partition is void, for example because it lost data. It must then not vote
+    /// until it has joined again.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lost.is_some_and(|lost| lost >= self.joined)
@@ -209,7 +217,8 @@ pub struct EngineOptions {
     /// Maximum bytes preallocated for a segment file (default 256 MiB); less while the disk holds little data. A larger record
     /// gets a larger file.
     pub segment_bytes: u64,
-    /// Maximum bytes in one group commit (default 16 MiB), doubled while a spinning disk streams. A larger record gets its own commit.
+    /// Maximum bytes in one group commit (default 16 MiB), doubled while large uploads are being written to a spinning disk. A
+    /// larger record gets its own commit.
     pub commit_bytes: u64,
     /// Log bytes after which a checkpoint is due (default 1 GiB); fewer on a disk with less room.
     pub checkpoint_bytes: u64,
@@ -218,8 +227,8 @@ pub struct EngineOptions {
     /// Size of the in-memory table at which a checkpoint is due (default 24 MiB).
     pub checkpoint_table_bytes: usize,
     /// The number of free bytes below which the disk [is full](crate::Engine::is_full) (default 1 GiB). Repair may use the first
-    /// half of this reserve. After that, all chunks and bodies are refused. Deletes, rows without a body and facts still succeed
-    /// as long as they leave room for compaction.
+    /// half of this reserve. After that, all chunks and bodies are refused. Deletes, rows without a body and metadata such as
+    /// epochs still succeed as long as they leave room for compaction.
     pub reserve_bytes: u64,
     /// Whether [`EngineOptions::fitted_to`] lowers the reserve of a small disk (default false).
     pub fits_reserve: bool,
@@ -230,13 +239,15 @@ pub struct EngineOptions {
     pub index_folder: Option<Arc<dyn Disk>>,
     /// A value that is drawn at random for each start, so that clones of a disk can tell their indexes apart.
     pub boot: [u8; 16],
-    /// Bytes that [`Engine::reserve`](crate::Engine::reserve) hands out at a time (default 32 MiB).
+    /// The capacity of the write queue: how many bytes callers of [`Engine::reserve`](crate::Engine::reserve) may hold in total
+    /// (default 32 MiB).
     pub queue_bytes: u32,
     /// Maximum concurrent reads of bodies and chunks (default 32). Lookups and scans of the index each have the same limit.
     pub reads_at_once: usize,
     /// Maximum open files of finished segments (default 256).
     pub segments_open: usize,
-    /// How many removals an index rebuild keeps in memory at once, if it needs to (default 2,000,000, about 100 MB).
+    /// How many removed keys a rebuild of the index may track in memory (default 2,000,000, about 100 MB). If it needs more, it
+    /// makes further passes over the log.
     pub removals_at_once: usize,
     /// How long a starting node waits for another of its disks to open, before it serves without the remaining ones (default 10
     /// s).
@@ -245,18 +256,20 @@ pub struct EngineOptions {
     pub hung_after: Duration,
     /// How long a disk must be unused before routine jobs [let it spin down](crate::Engine::is_resting) (default: never).
     pub rests_after: Option<Duration>,
-    /// How long a listing or a scan works before it answers with what it has (default 1 s).
+    /// How long a listing or a scan works before it returns a partial result (default 1 s).
     pub scan_time: Duration,
     /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
     pub is_durable: bool,
     /// Starts no threads: the caller drives the engine with [`Engine::step`](crate::Engine::step), and everything runs on
     /// the caller's thread. For simulations, which must be deterministic.
     pub is_driven_by_caller: bool,
-    /// How long each read occupies a read slot in a caller-driven engine, on the runtime's clock (default zero).
+    /// The simulated duration of each read if `is_driven_by_caller` is set (default zero). For this long on the runtime's clock,
+    /// the read counts against `reads_at_once`.
     pub driven_read_takes: Duration,
 }
 
-/// How the reserve is divided. Writes that use space must leave some for those that free it, or none could ever be freed.
+/// These methods say how much of the reserved free space each kind of write must leave unused. Deletes and compaction need some
+/// space themselves, so if other writes could take it all, a full disk could never free any.
 impl EngineOptions {
     /// Adapts the options to a disk of `total_bytes`. If `fits_reserve` is set, the reserve shrinks to an eighth of the disk, but
     /// not below 64 MiB, which leaves room for compacting a whole chunk.
@@ -268,8 +281,8 @@ impl EngineOptions {
         self
     }
 
-    /// Returns how many bytes a write of a body or chunk must leave free. This is half the reserve, because repair may use the
-    /// other half.
+    /// Returns how many bytes a write of a body or chunk must leave free. This is only half of `reserve_bytes`: clients are
+    /// refused earlier, but repair may continue down to this limit.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
     }
@@ -284,13 +297,15 @@ impl EngineOptions {
         }
     }
 
-    /// Bytes that compaction must leave free: a segment cannot be removed without a checkpoint.
+    /// Returns how many bytes compaction must leave free. They are needed for the checkpoint that must be written before an
+    /// emptied segment can be deleted.
     pub(crate) fn left_by_compaction(&self) -> u64 {
         self.reserve_bytes / 8
     }
 
-    /// The maximum size of a new segment: on a full disk, the live data of any segment must fit in the reserve. Large disks get
-    /// larger segments, to stay within the limit on open files.
+    /// Returns the maximum size of a new segment on a disk with `free` bytes left. Segments are kept small enough that a full
+    /// disk can compact one within its reserved space. Disks with much free space get larger segments, to stay within the limit
+    /// on open files.
     pub(crate) fn segment_bytes_max(&self, free: u64) -> u64 {
         match self.reserve_bytes / 4 {
             0 => self.segment_bytes,
@@ -342,8 +357,8 @@ impl Default for EngineOptions {
 /// An engine failure. The variant says how far the disk can still be trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EngineError {
-    /// Bytes on the disk differ from what was written. On open, the disk's identity is lost. On a read, this body or chunk must
-    /// come from another replica.
+    /// Bytes on the disk differ from what was written. If opening a disk returns this, the disk must not vote as the same replica
+    /// again. If a read returns it, the body or chunk must be fetched from another replica.
     #[error("corrupt: {what} at {place}")]
     Corrupt {
         /// What was being read.
@@ -362,7 +377,8 @@ pub enum EngineError {
     /// Out of space. This change did not happen; the engine keeps running.
     #[error("the disk is full")]
     Full,
-    /// A link to another chunk was refused. The engine keeps running, and the caller can store the chunk's bytes instead.
+    /// A chunk could not be stored as a link that shares another chunk's bytes. The engine keeps running, and the caller can
+    /// store the bytes themselves instead.
     #[error("cannot link to the chunk: {}", .0.name())]
     NotLinked(LinkObstacle),
     /// A sync failed, or the engine was shut down. This change may or may not survive, and no more are accepted.
@@ -396,11 +412,12 @@ pub struct CorruptRange {
 /// What a corrupt range held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CorruptContent {
-    /// A register's newest accepted state, so this replica of its partition is lost.
+    /// The current row of a key. The disk has thus forgotten a value that it accepted, and must stop voting in the row's
+    /// partition.
     Row {
         /// The partition.
         partition: PartitionId,
-        /// The register.
+        /// The row's key.
         key: RowKey,
         /// The ballot of the lost state.
         ballot: Ballot,
@@ -419,16 +436,17 @@ pub enum CorruptContent {
 /// What recovery found and did while opening the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Records read above the checkpoint.
+    /// The number of log records after the last checkpoint that were replayed.
     pub records_replayed: u64,
     /// The number of records at the end of the log that were appended again, because they may not have been synced.
     pub records_moved: u64,
-    /// Bytes truncated from a torn tail. They were never acknowledged.
+    /// The number of bytes cut from the end of the log because a crash had interrupted their write. They were never acknowledged.
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
-    /// Whether one of the anchor's two slots was unreadable, after a torn write or corruption. That slot may have held a higher
-    /// promise horizon, so the caller should derive the horizon from the current time.
+    /// Whether one of the anchor file's two slots was unreadable, after a torn write or corruption. The file stores the promise
+    /// horizon, an upper bound on the timestamps of the ballots that the disk has promised. The unreadable slot may have held a
+    /// higher bound, so the caller should derive one from the current time.
     pub is_anchor_slot_bad: bool,
     /// Corrupt ranges and what they held.
     pub rot: Vec<CorruptRange>,
@@ -443,13 +461,13 @@ pub struct RecoveryReport {
 /// Statistics of one engine, for metrics and `status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineStats {
-    /// Object registers.
+    /// The number of rows for objects and their versions.
     pub rows: u64,
-    /// Part registers.
+    /// The number of rows for parts of multipart uploads.
     pub parts: u64,
     /// Chunks.
     pub chunks: u64,
-    /// Bytes of live records. A link counts as a whole chunk.
+    /// Bytes of live records. Bytes that several chunks share count once for each chunk.
     pub live_bytes: u64,
     /// Bytes that compaction could free.
     pub garbage_bytes: u64,
@@ -475,8 +493,8 @@ pub struct EngineStats {
     pub table_rows: u64,
     /// Why writes are closed, if they are.
     pub writes_closed: Option<String>,
-    /// Whether writes are closed permanently: a write or sync failed, so the disk must not return with the same identity.
-    /// Otherwise a restart reopens them.
+    /// Whether the disk has stopped accepting writes permanently. After a failed write or sync it may have lost data, so it must
+    /// not vote as the same replica again. If writes have stopped for any other reason, a restart resumes them.
     pub is_lost: bool,
     /// Why the index will be rebuilt at the next start, if it will.
     pub index_doubt: Option<String>,

@@ -3,7 +3,8 @@
 //! The totals are derived from the rows alone. A row is counted when it enters the index, whether it comes from a client or from
 //! repair. So no failure leaves the totals wrong for long. [`crate::sums`] stores them.
 //!
-//! A key's own row decides what is counted: its object, the rows of its older versions, and the parts of its open uploads.
+//! Each object key has a main row with its current object. Older versions and upload parts have separate rows, which count only
+//! while the main row says that the version exists or the upload is open.
 
 use super::EngineError;
 use super::index::doubt;
@@ -61,15 +62,16 @@ impl Neg for UsageDelta {
     }
 }
 
-/// The parts of a key's main row that determine its usage.
+/// The information in an object key's main row that decides how much storage the key is charged for.
 #[derive(PartialEq, Default)]
 struct KeyUsage {
     size: Option<u64>,
     /// The key's version history, or `None` if there are no rows for older versions.
     versions: Option<Versions>,
-    /// The rows that may exist but do not count: those of removed versions, and one that is still being inserted.
+    /// The ids of versions that do not count towards usage even if their rows exist: removed versions, and any that is still
+    /// being inserted.
     removed: Vec<Ballot>,
-    /// The versions that only snapshots still show. Their rows always count.
+    /// The ids of versions that are visible only in bucket snapshots. They always count towards usage.
     hidden: BTreeSet<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
@@ -101,7 +103,8 @@ impl KeyUsage {
     }
 }
 
-/// The usage of a part's or older version's row, assuming that it counts.
+/// Returns the usage of the upload part or older version that `row` stores. Does not check whether the upload is still open or
+/// the version still exists.
 fn held(table: RowTable, row: Option<&RowEntry>) -> UsageDelta {
     match table {
         RowTable::Objects => UsageDelta::object(KeyUsage::read(row).size),
@@ -145,7 +148,8 @@ impl Store {
             return Ok(sum);
         }
 
-        // A key's main row has its own object, and also decides which versions and parts count.
+        // This is the key's main row. It holds the current object, and also decides which older versions and upload parts count
+        // towards usage, so all three may change.
         let old = KeyUsage::read(old);
         let new = KeyUsage::read(new);
         if is_in(at.0, &at.1) {
@@ -179,7 +183,8 @@ impl Store {
         Ok(sum)
     }
 
-    /// Whether a row counts towards usage. For a part or an older version, the current state of its key decides.
+    /// Whether a row counts towards usage. A key's main row always does. An upload part or older version counts only if the main
+    /// row says that the upload is open or the version exists.
     fn counts(&self, row: &RowKey) -> Result<bool, EngineError> {
         let version = row.key.split().1;
         if row.part.is_none() && version.is_none() {

@@ -1,4 +1,4 @@
-//! An incremental pass over a disk's rows that may be garbage.
+//! Lets garbage collection scan, one page at a time, those rows of a disk that may be garbage.
 
 use super::compare::ScanBatch;
 use super::index::rows::{RowTable, row_key};
@@ -12,7 +12,7 @@ use ringfort_types::id::{BucketId, RowKey};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// A row that a pass found: durable, and without its body.
+/// A durable row, without its body, as garbage collection's scan returns it.
 #[derive(Clone, Debug)]
 pub struct WalkedRow {
     pub key: RowKey,
@@ -21,7 +21,7 @@ pub struct WalkedRow {
     pub state: Bytes,
 }
 
-/// A pass's position: it continues after this key.
+/// The position of a scan of rows. The scan resumes in `table`, after the key `after`.
 #[derive(Clone, Debug)]
 pub struct ScanCursor {
     table: RowTable,
@@ -35,9 +35,9 @@ struct ScanRange {
 }
 
 impl Engine {
-    /// Returns at most `examine` rows after `after`: object rows that may hold garbage, all rows of the buckets in `whole`, and
-    /// part rows. Objects come before parts, each in index key order. If the index has no lists yet, other object rows are
-    /// included too.
+    /// Returns the next page of rows for garbage collection: at most `examine` rows after `after`. The scan covers the object
+    /// rows that may hold garbage, all object rows of the buckets in `whole`, and then the rows of upload parts, each in key
+    /// order. While the index's list of possible garbage is not built yet, it covers all object rows.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -107,8 +107,9 @@ impl Engine {
     }
 }
 
-/// Returns the next range of object rows to scan: all rows of a bucket in `whole`, or else the possible garbage up to the next
-/// such bucket. Without lists, the range has all remaining rows.
+/// Returns the range of object rows to scan after the key `after`. Inside a bucket that is in `whole`, that is all the bucket's
+/// remaining rows. Elsewhere, it is only the rows that may hold garbage, up to the next bucket in `whole`. If the index has no
+/// list of such rows (`has_lists` is false), it is all remaining rows.
 fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> ScanRange {
     let all = RowFilter::All(RowTable::Objects);
     if !has_lists {

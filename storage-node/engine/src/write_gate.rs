@@ -1,7 +1,7 @@
 //! The gate that closes a disk for writes until the process ends, and records why.
 //!
-//! There are two kinds of reason. After a failed write or sync, the disk's contents are unknown, so it must not return with the
-//! same identity. A restart fixes anything else: all acknowledged data is still there.
+//! There are two kinds of reason. After a failed write or sync, the disk's contents are unknown, so it must never vote as the
+//! same replica again. A restart fixes anything else: all acknowledged data is still there.
 
 use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,13 +22,15 @@ impl WriteGate {
         }
     }
 
-    /// Closes permanently: written data may be lost. The first reason is kept. Returns the error for the writer.
+    /// Stops all writes permanently, because written data may have been lost. If the gate is already closed, it keeps its earlier
+    /// reason. Returns the error to report for the failed write.
     pub fn close(&self, why: &str) -> EngineError {
         self.is_lost.store(true, Ordering::Release);
         self.shut(why)
     }
 
-    /// Closes until the node restarts, and adds that advice to the reason.
+    /// Stops all writes until the node restarts, for a failure that has lost no data. The error tells the operator to restart the
+    /// node.
     pub(crate) fn close_until_restart(&self, why: &str) -> EngineError {
         self.shut(&format!("{why}; nothing is lost: restart the node"))
     }

@@ -4,7 +4,8 @@
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
 //!
 //! A buffer that is already in huge pages, and lands on a page boundary of the file, is written as it is. Everything else is
-//! first copied into huge pages, because ordinary pages would slow the device down by more than the copy takes.
+//! first copied into huge pages, because the device writes from them so much faster than from ordinary pages that the copy pays
+//! off.
 
 use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
@@ -37,7 +38,8 @@ impl DirectFile {
             .ok()
     }
 
-    /// Writes all parts in order from `offset`. `cached` writes what cannot go directly.
+    /// Writes all parts in order from `offset`. Bytes that cannot be written with `O_DIRECT`, such as partial pages, are passed
+    /// to `cached`, which must write them through the page cache.
     pub(super) fn write_all_at(
         &self,
         offset: u64,
@@ -73,7 +75,7 @@ impl DirectFile {
                 pieces.push(IoSlice::new(piece));
             }
             match write_parts_at(&self.0, at, &pieces) {
-                // Some file systems accept the flag, but need a larger alignment.
+                // Some file systems accept `O_DIRECT`, but need a larger alignment than ours. Fall back to the page cache.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => cached(at, &pieces)?,
                 written => written?,
             }
@@ -91,8 +93,9 @@ fn whole_pages(offset: u64, len: usize) -> Range<usize> {
     start..len - (len - start) % PAGE_BYTES
 }
 
-/// Finds the bytes that can be written without a copy. A part qualifies if it starts on a huge page in memory and on a page in
-/// the file. Returns each such part's offset within the write, and its whole huge pages.
+/// Finds the bytes that can be written directly, without being copied into an aligned buffer. A part qualifies if its address is
+/// aligned to a huge page and its file offset to an ordinary page. For each such part, returns its offset within the write, and
+/// its bytes up to the last huge page boundary.
 fn huge_pages<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
     let mut end = 0;
     let runs = parts.iter().filter_map(|part| {

@@ -1,7 +1,8 @@
-//! Read-only files, few of which are open at a time: a large disk has more segments than a process may have open files.
+//! A cache of read-only file handles, which keeps only a few files open at a time. A large disk has more segment files than a
+//! process is allowed to open.
 //!
-//! A file is opened by the first read that needs it. Above the limit, roughly the least recently read file is closed: each gets a
-//! second chance if it was read since its last turn. A read in progress keeps its file open.
+//! A file is opened by the first read that needs it. Above the limit, roughly the least recently read file is closed: eviction
+//! visits the files in turn, and spares those that were read since its last visit. A read in progress keeps its file open.
 
 use super::{Disk, DiskFile, is_transient};
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ pub struct FileHandleCache {
 struct HandleSlot {
     file: Option<Arc<dyn DiskFile>>,
     was_read: bool,
-    /// The file is about to be unlinked, so it could not be reopened.
+    /// Whether the cache must never close this file. It is set before the file is unlinked, after which reopening would fail.
     stays_open: bool,
 }
 
@@ -67,7 +68,7 @@ impl FileHandleCache {
         let mut closed = Vec::new();
         let mut open = self.open.lock();
 
-        // Two passes, because each file may get a second chance.
+        // Go round the queue up to twice, because the first round spares every file that was read recently.
         for _ in 0..2 * open.len() {
             if open.len() <= most {
                 break;
@@ -169,7 +170,7 @@ impl DiskFile for CachedFile {
         self.file()?;
         let mut slot = self.slot.lock();
         if slot.file.is_none() {
-            // The cache has closed the file again since the call above.
+            // The cache has evicted the file since the call above opened it. Reopen it, this time under the lock.
             slot.file = Some(self.others.disk.open(&self.name)?);
         }
         slot.stays_open = true;

@@ -89,19 +89,20 @@ pub trait DiskFile: Send + Sync + Debug {
     /// `UnexpectedEof` if the file is too short, or any other system error.
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Errors are
-    /// left to [`Self::read_exact_at`].
+    /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Also returns
+    /// `false` on an error; the caller then uses [`Self::read_exact_at`], which reports it.
     fn read_cached_at(&self, _offset: u64, _into: &mut [u8]) -> bool {
         false
     }
 
-    /// Loads a range for sending without a copy, if that is possible. It waits for the disk. Errors are left to
-    /// [`Self::read_exact_at`].
+    /// Loads a range into the page cache, so that it can be sent to a socket without copying. Blocks. Returns `None` if that is
+    /// unsupported or fails; the caller then uses [`Self::read_exact_at`], which reports any error.
     fn load_range(&self, _offset: u64, _len: usize) -> Option<FileRange> {
         None
     }
 
-    /// Queues the reads for a whole range at once, and does not wait for them. Errors are left to [`Self::read_exact_at`].
+    /// Asks the system to read a range into the page cache, without waiting. Ignores errors, because the later call to
+    /// [`Self::read_exact_at`] reports them.
     fn prefetch(&self, _offset: u64, _len: u64) {}
 
     /// Writes all parts in order, starting at `offset`. The file grows as needed.

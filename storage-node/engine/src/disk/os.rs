@@ -24,11 +24,11 @@ pub(super) const LOCK_FILE: &str = "lock";
 pub const NEW_DISK: &str = "new-disk";
 /// The file that is written to see whether an idle disk responds.
 pub(crate) const PROBE_FILE: &str = "probe";
-/// Names that are not part of a disk. Most file systems have `lost+found` in their root.
+/// Names that may appear in a data folder but hold none of the engine's data. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
 
-/// The step by which a removed file is truncated: one huge page. Truncating inside a huge page would zero bytes that `sendfile`
-/// has queued on a socket.
+/// A deleted file's space is freed by truncating it in steps of this size, which is one huge page. Smaller steps are unsafe:
+/// truncating inside a huge page would zero bytes that `sendfile` has queued on a socket.
 static FREED_AT_ONCE_BYTES: LazyLock<u64> = LazyLock::new(|| {
     const LARGEST_HUGE_PAGE_BYTES: u64 = 512 << 20;
     let told = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
@@ -69,7 +69,8 @@ impl OsDisk {
     pub fn open(folder: &Path) -> io::Result<Self> {
         if !folder.is_dir() {
             std::fs::create_dir(folder)?;
-            // Without this, a crash could leave fsynced files in a folder that has no name.
+            // Sync the parent folder. Otherwise a crash could lose the new folder's directory entry, and with it all files
+            // inside, even synced ones.
             if let Some(parent) = folder.parent() {
                 let parent = if parent.as_os_str().is_empty() {
                     Path::new(".")
@@ -232,7 +233,7 @@ impl OsFile {
 
 impl Drop for OsFile {
     fn drop(&mut self) {
-        // Leave the file alone if a range that is still being sent shares this handle.
+        // Free a deleted file's space only if nothing else shares this handle. A response may still be sending bytes from it.
         if let Some(file) = Arc::get_mut(&mut self.file)
             && let Err(error) = free_in_steps(file)
         {

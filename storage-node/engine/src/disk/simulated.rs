@@ -59,7 +59,7 @@ impl Random {
 
 #[derive(Debug, Default)]
 struct FileContent {
-    /// What readers see.
+    /// The contents that reads return, including writes that are not synced yet.
     current: Vec<u8>,
     /// The contents that are certain to survive a power loss.
     synced: Vec<u8>,
@@ -188,7 +188,7 @@ impl SimulatedState {
         self.fail_at.take_if(|at| operations >= *at).is_some()
     }
 
-    /// Fails if this call is to be refused.
+    /// Returns the error that a test has queued for this kind of call, if there is one.
     fn admit(&mut self, call: DiskOperation) -> io::Result<()> {
         let at = self.refused_calls.iter().position(|(it, _)| *it == call);
         match at {
@@ -270,7 +270,7 @@ pub struct SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    /// An empty disk; the seed decides what power losses leave.
+    /// Creates an empty disk. The seed decides which unsynced writes survive a simulated power loss.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let disk = Self::default();
@@ -359,7 +359,8 @@ impl SimulatedDisk {
         world.refused_writes.insert(name_begins.to_owned(), why);
     }
 
-    /// This process's next `call` fails with `why`. Refusals of the same call queue up.
+    /// Makes the next operation of the kind `call` fail with `why`, unless the simulated process restarts first. Calling this
+    /// twice makes the next two such operations fail.
     pub fn refuse_next(&self, call: DiskOperation, why: io::ErrorKind) {
         self.world.lock().refused_calls.push((call, why));
     }

@@ -1,7 +1,7 @@
 //! Notices that a disk hangs, and keeps async tasks from waiting for it for ever.
 //!
-//! Ages are counted in ticks, not read from a clock, so a process that was suspended does not blame its disks. Nothing is
-//! cancelled: when the calls return, the disk serves again.
+//! The duration of each disk call is counted in the watchdog's ticks, not read from a clock, so a process that was suspended does
+//! not blame its disks. Nothing is cancelled: when the calls return, the disk serves again.
 
 use crate::budget::Budget;
 use parking_lot::Mutex;
@@ -119,7 +119,8 @@ impl Watchdog {
         call()
     }
 
-    /// Advances time, and returns the condition if it has changed.
+    /// Advances the watchdog by one tick, and checks for overdue calls. Returns the disk's new condition, or `None` if it is
+    /// unchanged.
     pub fn tick(&self, is_queue_stalled: bool) -> Option<DiskCondition> {
         let mut state = self.state.lock();
         state.now += 1;

@@ -1,4 +1,5 @@
-//! The index file from feature level 5. Each block fills one page, so the kernel need not read a page before it writes.
+//! The *aligned* format of the index file, used from feature level 5 on. Each block fills exactly one 4 KiB page, with its
+//! checksum stored elsewhere, so the kernel need not read a page before overwriting it.
 //!
 //! ```text
 //! file  := "RFINDEX2", padded to 4096 bytes ‖ group*
@@ -51,8 +52,8 @@ fn blocks_in(file: &dyn DiskFile) -> io::Result<usize> {
     Ok(pages / GROUP_PAGES * GROUP_BLOCKS + (pages % GROUP_PAGES).saturating_sub(SUM_PAGES))
 }
 
-/// Reads the magic or checksums, retrying once. If the retry fails although the end of the file is readable, the device works, so
-/// the error is reported as damage.
+/// Reads the index file's magic number or checksums. If the read fails, this tests the device by reading the file's last byte,
+/// and then retries once. A second failure on a working device is reported as damage to the file.
 fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Result<()> {
     file.read_exact_at(offset, into).or_else(|_| {
         file.read_exact_at(file.len()?.saturating_sub(1), &mut [0])?;
@@ -81,8 +82,8 @@ impl AlignedFile {
         let are_whole = blocks.all(|((number, it), sum)| {
             trailer(number as u64, it).starts_with(sum)
                 || (sum == [0; 4] && it == [0; DATA_LEN])
-                // Accept blocks whose checksums are not on disk yet. redb writes some after a commit's last sync, and nothing
-                // durable refers to them.
+                // Accept a block that was written since the last sync, because its checksum is not on disk yet. redb writes a few
+                // such blocks after each commit, and no durable data refers to them.
                 || self.checksums.lock().unwritten.contains(&number)
         });
         Ok(Some(are_whole && magic == MAGIC))

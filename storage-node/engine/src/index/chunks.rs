@@ -20,32 +20,37 @@ pub struct ChunkEntry {
     pub(crate) sequence: u64,
     /// The record that holds the chunk's bytes.
     pub(crate) location: Location,
-    /// The link's own record, if this chunk is a link. `location` then points at the record of the chunk whose bytes it shares.
+    /// Set only if this chunk is a link, which shares the bytes of another chunk. This field then locates the small log record
+    /// that created the link, and `location` locates the other chunk's record with the bytes.
     pub(crate) link: Option<Location>,
-    /// A copy of the digest and owner from the chunk's record. It lets garbage collection work without reading segments, even if
-    /// the record is damaged. The first release neither writes nor reads this field.
+    /// The chunk's digest and owner, duplicated from its log record so that garbage collection need not read that record, which
+    /// may be damaged. Is `None` in entries written by Ringfort's first release, which does not know this field.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
 
 impl ChunkEntry {
-    /// Orders two entries for one chunk: the higher rank wins. At equal sequence numbers a whole chunk beats a link, because
-    /// compaction keeps the number when it replaces a link with a whole chunk.
+    /// Returns the key that decides between two entries for one chunk: the higher rank wins. At equal sequence numbers, an entry
+    /// with its own bytes beats a link (which shares another chunk's bytes). This tie arises because compaction keeps the
+    /// sequence number when it replaces a link with a full copy.
     pub(crate) const fn rank(&self) -> (u64, bool) {
         (self.sequence, self.link.is_none())
     }
 
-    /// Returns the record that was written for this chunk id. For a link, that is the link's record, not its target.
+    /// Returns the location of the log record that was written for this chunk id. If the chunk is a link (it shares another
+    /// chunk's bytes), that is the link's small record, not the one with the bytes.
     pub(crate) fn own_record(&self) -> Location {
         self.link.unwrap_or(self.location)
     }
 
-    /// Returns the records that this entry keeps live: the one with the bytes, and the link's own record if there is one.
+    /// Returns the log records that this chunk needs: the one with its bytes and, if it only links to another chunk's bytes, the
+    /// record of that link.
     pub(crate) fn records(&self) -> impl Iterator<Item = Location> + use<> {
         std::iter::once(self.location).chain(self.link)
     }
 
-    /// Returns the log entry that stores this chunk whole, rather than as a link. Returns `None` if the first release indexed the
-    /// chunk, because it stored no digest and owner.
+    /// Builds a log entry that stores this chunk with its own bytes, rather than as a link to another chunk. That needs the
+    /// chunk's digest and owner. Returns `None` if this index entry lacks them, as entries written by Ringfort's first release
+    /// do.
     pub(crate) fn to_whole(&self, id: ChunkId) -> Option<Entry> {
         let (digest, owner) = self.described.clone()?;
         Some(Entry::Chunk {
@@ -57,7 +62,8 @@ impl ChunkEntry {
         })
     }
 
-    /// Reconstructs the log entry of a link. Returns `None` unless this chunk is a link whose own record is at `at`.
+    /// Reconstructs the log entry of a link (a chunk that shares another chunk's bytes) from its index entry. Returns `None`
+    /// unless this chunk is a link that was logged at `at`.
     pub(crate) fn link_at(&self, id: ChunkId, at: Location) -> Option<Entry> {
         let (digest, owner) = self.described.clone().filter(|_| self.link == Some(at))?;
         Some(Entry::Link {

@@ -1,6 +1,7 @@
 //! Checksums over the rows and chunks of each partition, which replicas compare (see the `merkle` module of `ring`).
 //!
-//! Updated with every change to the index. A checkpoint writes the sums of the partitions that it touches.
+//! The checksums are updated in memory with every change to the index. A checkpoint stores them for each partition that has
+//! changed.
 //!
 //! ```text
 //! key := partition 4 (big-endian)      value := 32 sums of rows, 32 of chunks, 8 each ‖ crc32c over key and value
@@ -60,7 +61,8 @@ impl Digests {
             .unwrap_or_default()
     }
 
-    /// Returns the leaves among `wanted` that are not empty. `tree` selects the leaves of either rows or chunks.
+    /// Returns the leaves (hash buckets of a partition's keys) among `wanted` that are not empty. Rows and chunks have separate
+    /// leaves, and `tree` selects which to check.
     pub fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         let occupied = wanted.iter().filter_map(|(partition, mask)| {
             let mask = mask & tree(self.trees.get(partition)?).occupied();

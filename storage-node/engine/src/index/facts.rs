@@ -1,4 +1,5 @@
-//! Facts, segments and the checkpoint itself in the index.
+//! How the index encodes its metadata: *facts* (small values that only rise, such as a partition's epoch), the list of segments,
+//! and the description of the last checkpoint.
 //!
 //! ```text
 //! facts:    key := kind 1 (as in records) ‖ partition 4 or bucket 16     value := value 24, location 24 ‖ crc32c
@@ -16,7 +17,7 @@ use ringfort_types::id::BucketId;
 
 const VERSION: u32 = 1;
 
-/// A fact as the index holds it.
+/// The index entry of a *fact*: a small value that only rises, such as a partition's epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FactEntry {
     pub value: Ballot,
@@ -29,7 +30,7 @@ pub struct SegmentEntry {
     pub end: u64,
     pub live_bytes: u64,
     pub(crate) first_sequence: u64,
-    /// The part of `live_bytes` taken by records of removals.
+    /// The part of `live_bytes` taken by log records that remove a row or chunk.
     pub(crate) removal_bytes: u64,
 }
 
@@ -41,7 +42,7 @@ pub struct TableCounts {
     pub chunks: u64,
 }
 
-/// How much of the log the index covers.
+/// Describes a checkpoint: which disk the index belongs to, and how much of that disk's log it reflects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CheckpointFacts {
     pub disk_id: DiskId,

@@ -12,7 +12,8 @@ use crate::segment::location::Position;
 use crate::segment::record_format::FieldReader;
 use ringfort_types::id::ChunkId;
 
-/// A link, and where its bytes are. Sorts like its encoding.
+/// A key in the index's table of links (chunks that share another chunk's bytes): the position of the shared bytes, and the
+/// link's chunk id. Keys sort in the same order as their encodings.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LinkKey {
     pub target: Position,
@@ -30,7 +31,8 @@ impl LinkKey {
         }
     }
 
-    /// Returns a chunk's key in the table of links, or `None` if the chunk is not a link.
+    /// Returns a chunk's key in the table of links, or `None` if the chunk has its own bytes instead of linking to another
+    /// chunk's.
     pub(crate) fn of(id: ChunkId, chunk: &ChunkEntry) -> Option<Self> {
         let target = chunk.location.position;
         chunk.link.map(|_| Self { target, id })
@@ -62,14 +64,16 @@ impl LinkKey {
     }
 }
 
-/// Updates the table of links after a chunk has changed. `old` is the chunk's previous encoded entry.
+/// Updates the table of links (chunks that share another chunk's bytes) after a chunk has changed. `old` is the chunk's previous
+/// encoded entry.
 pub(super) fn update(
     links: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
     id: ChunkId,
     old: Option<&[u8]>,
     new: Option<&ChunkEntry>,
 ) -> Result<(), redb::Error> {
-    // If the old entry is damaged, its link stays in the table. Readers skip such stale links, and the next scrub finds them.
+    // If the chunk's old entry cannot be decoded, its key in `links` is unknown and cannot be removed. Readers skip such stale
+    // keys, and the next scrub finds them.
     let old = old.and_then(|old| ChunkEntry::decode(&id.0, old).ok());
     if let Some(link) = old.and_then(|old| LinkKey::of(id, &old)) {
         links.remove(&link.encode()[..])?;

@@ -2,9 +2,9 @@
 //! garbage, and the rows that mention uploads. With them, comparisons, garbage collection and listings of uploads need no full
 //! scan.
 //!
-//! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
-//! checkpoint is written without them, as the first release does, they are stale: they are then ignored, removed and rebuilt
-//! piece by piece.
+//! The lists are derived from the index's primary tables, and are updated in the same commit. They also store which checkpoint
+//! last updated them. If that is not the latest checkpoint, for example because Ringfort's first release has run on the disk, the
+//! lists are stale. Stale lists are ignored, and are removed and rebuilt in small steps.
 //!
 //! ```text
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
@@ -27,9 +27,10 @@ use ringfort_types::id::ChunkId;
 use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use std::ops::Bound;
 
-/// Increment this when the set of listed rows changes, or what counts towards the sums.
+/// The version of the rules by which the secondary lists and the usage totals are derived. Increment it when those rules change,
+/// so that existing indexes rebuild both.
 const VERSION: u8 = 3;
-/// The key under which the lists store their progress.
+/// The reserved key whose value says how far the secondary lists have been built.
 pub(super) const PROGRESS: &[u8] = b"";
 
 type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
@@ -66,7 +67,7 @@ pub struct Leaf {
 impl Leaf {
     const PREFIX_LEN: usize = 6;
 
-    /// The leaf that a partition's key belongs to.
+    /// Returns the leaf (one of a partition's 32 hash buckets) that `key` falls into.
     pub fn of(kind: ListKind, key: &[u8], partition: PartitionId) -> Self {
         let leaf = match kind {
             ListKind::Object => leaf(RowTable::Objects, key),
@@ -105,7 +106,8 @@ impl Leaf {
     }
 }
 
-/// Decodes a leaf entry into the key in its table and the ballot (zero for chunks).
+/// Decodes an entry of the table `leaves`. Returns the index key of the row or chunk that it lists, and the row's ballot (zero
+/// for a chunk).
 pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(Vec<u8>, Ballot), IndexError> {
     let value = strip_checksum(key, stored)?;
     let ballot = match value.is_empty() {
@@ -118,7 +120,7 @@ pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(Vec<u8>, Ballot), Ind
         .ok_or_else(|| doubt("an entry of a leaf is too short"))
 }
 
-/// An entry, together with its leaf.
+/// A row or chunk as the table `leaves` lists it, with the leaf (hash bucket) that its key falls into.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeafEntry {
     pub leaf: Leaf,
@@ -139,7 +141,8 @@ impl LeafEntry {
     }
 }
 
-/// Whether an object's row belongs in the list `bare`, which garbage collection walks.
+/// Whether garbage collection needs to visit an object's row: the row has no current object, or it names an older version that
+/// was removed or changed. The index keeps such rows in its list `bare`.
 pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
     is_bare(state) || overrides_rows(state)
 }
@@ -153,10 +156,10 @@ pub fn is_bare(state: &[u8]) -> bool {
 /// How far a scan of the index has come: its current table, and the last key read. Is `None` once the scan has finished.
 pub(crate) type ScanPosition = Option<(ListKind, Vec<u8>)>;
 
-/// How far the lists have been built, or the sums counted.
+/// The progress of a scan that rebuilds derived data: either the index's secondary lists or its usage totals.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BuildProgress {
-    /// The encoded checkpoint with which the lists or sums were last written. Empty if there is none yet.
+    /// The checkpoint that last updated the derived data (lists or usage totals), in encoded form. Empty if there is none yet.
     pub(super) checkpoint: Vec<u8>,
     pub(super) reached: ScanPosition,
 }
@@ -169,7 +172,8 @@ impl BuildProgress {
         }
     }
 
-    /// Whether the lists are complete for an index at this checkpoint.
+    /// Whether the secondary lists can be used. Their `stored` progress must say that they are fully built, and that they were
+    /// last updated by `checkpoint`, the index's latest.
     pub(super) fn is_whole(stored: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
         match (stored.and_then(Self::decode), checkpoint) {
             (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
@@ -209,7 +213,7 @@ impl BuildProgress {
     }
 }
 
-/// The lists, during a write transaction.
+/// Updates the index's secondary lists within one write transaction.
 pub(super) struct ListWriter<'t> {
     leaves: Table<'t>,
     /// Entries to insert into `leaves` at the end. Rows arrive in key order, which scatters them over all leaves. Sorting them
@@ -253,7 +257,8 @@ impl<'t> ListWriter<'t> {
         })
     }
 
-    /// Removes about `entries` entries and returns whether more remain. Deleting a whole table would make redb read all of it.
+    /// Removes about `entries` entries from the secondary lists, and returns whether more remain. It works in steps because
+    /// deleting a whole table would make redb read all of it at once.
     pub(super) fn clear(
         transaction: &WriteTransaction,
         entries: usize,
@@ -308,8 +313,8 @@ impl<'t> ListWriter<'t> {
         let Some((row, value)) = new else {
             return Ok(());
         };
-        // Leave the leaf alone if only the row's location has changed, as in compaction. If the lists are still being built and
-        // lack this row, the build adds it later.
+        // The row's entry in `leaves` needs no update if the row has only moved in the log, as in compaction. This is safe even
+        // if `leaves` is being rebuilt and lacks the entry, because the rebuild will add it.
         if !is_as_before(row) {
             self.add_to_leaf(table, key, row);
         }
@@ -349,7 +354,8 @@ impl<'t> ListWriter<'t> {
         let old = old.and_then(partition_of);
         let new = new.map(|chunk| chunk.partition);
         if old == new {
-            // The chunk stays in the same leaf. If the lists are still being built and lack this chunk, the build adds it later.
+            // The chunk's partition is unchanged, so its entry in `leaves` needs no update. If `leaves` is being rebuilt and
+            // lacks the entry, the rebuild will add it.
             return Ok(());
         }
         if let Some(partition) = old {
@@ -377,8 +383,8 @@ impl<'t> ListWriter<'t> {
         Ok(())
     }
 
-    /// One step of rebuilding stale lists: first removes about `entries` old entries per call, then lists that many per call if
-    /// the disk has room. Returns whether there is more to do.
+    /// Runs one step of rebuilding the stale secondary lists, and returns whether there is more to do. The first steps remove the
+    /// old entries. Later steps add the new ones, but only if the disk `has_room`. Each step handles about `entries` entries.
     pub(super) fn go_on(
         transaction: &'t WriteTransaction,
         entries: usize,
@@ -433,7 +439,7 @@ impl<'t> ListWriter<'t> {
             let (key, value) = item?;
             let key = key.value();
             let value = value.value();
-            // Corrupt rows are left to the scrub.
+            // Skip a row that cannot be decoded. The scrub (the background check of the whole disk) will report it.
             if let Ok(row) = RowEntry::decode(key, value) {
                 self.add_to_leaf(table, key, &row);
                 self.copy_row(table, key, &row, value)?;
@@ -489,7 +495,8 @@ fn get(
 mod tests {
     use super::*;
 
-    /// After a rollback, a build with version 1 keeps its own lists up to date and leaves `uploads` as it was.
+    /// Lists in format version 1 must be rebuilt even if they are marked as complete. After a downgrade, the older software keeps
+    /// the lists that it knows up to date, but leaves stale entries in `uploads`.
     #[test]
     fn lists_of_version_one_are_cleared_and_rebuilt() {
         let backend = redb::backends::InMemoryBackend::new();

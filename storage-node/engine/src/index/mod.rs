@@ -56,8 +56,8 @@ pub enum IndexError {
     Full,
     /// A sync of the index failed.
     Sync(String),
-    /// A disk call failed, or the snapshot ended because the file was reopened. The index is fine: take a new snapshot after
-    /// [`Index::reopen_if_failed`].
+    /// A disk call failed, or the snapshot became invalid because the file was reopened. The index is fine: take a new snapshot
+    /// after [`Index::reopen_if_failed`].
     Transient(String),
 }
 
@@ -72,7 +72,7 @@ pub(crate) const LISTED_AT_ONCE: usize = 20_000;
 /// A range of rows in key order.
 pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// The [lists] that hold copies of object rows.
+/// The secondary [lists] that each duplicate a subset of the object rows, so that those rows can be found without a full scan.
 #[derive(Clone, Copy, Debug)]
 pub enum RowList {
     /// Rows that [may hold garbage](lists::may_hold_garbage).
@@ -96,9 +96,10 @@ pub trait Snapshot: Send {
         after: Option<ChunkId>,
         limit: usize,
     ) -> Result<Vec<(ChunkId, ChunkEntry)>, IndexError>;
-    /// The [links] in order of their targets, starting after `after`.
+    /// Returns up to `limit` [links] (chunks that share another chunk's bytes) after `after`, ordered by the position of the
+    /// shared bytes.
     fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError>;
-    /// Whether the [lists] are complete.
+    /// Whether the index's secondary [lists] are fully built and up to date.
     fn has_lists(&self) -> Result<bool, IndexError>;
     /// Returns the keys and ballots that one leaf (hash bucket) lists, in key order.
     fn leaf(
@@ -107,14 +108,14 @@ pub trait Snapshot: Send {
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError>;
-    /// The object rows on a list.
+    /// Returns the object rows within `range` that are on the given secondary list.
     fn listed_rows(
         &self,
         list: RowList,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
-    /// The entries of all leaves, starting after `after`.
+    /// Returns up to `limit` entries after `after` from the table `leaves`, which lists all rows and chunks by hash bucket.
     fn listed(&self, after: Option<&LeafEntry>, limit: usize)
     -> Result<Vec<LeafEntry>, IndexError>;
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
@@ -133,11 +134,12 @@ pub trait Snapshot: Send {
 pub struct IndexBatch<'a> {
     pub(crate) table: &'a table::Memtable,
     pub facts: Vec<(FactKey, FactEntry)>,
-    /// The updated digests of the partitions that the table touches.
+    /// The new checksums of each partition whose rows or chunks have changed since the last checkpoint.
     pub digests: Vec<(PartitionId, Digest)>,
-    /// The segments that the table touches. `None` removes one from the list.
+    /// The segments that have changed since the last checkpoint, by number. `None` removes a segment from the index.
     pub segments: Vec<(u64, Option<SegmentEntry>)>,
-    /// The usage totals that have changed. With `None`, the stored totals become stale.
+    /// The usage totals that have changed. If this is `None`, the checkpoint writes no totals, and those already in the index
+    /// count as stale.
     pub(crate) sums: Option<StoredSums>,
     pub checkpoint: CheckpointFacts,
     /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
@@ -154,27 +156,28 @@ pub trait Index: Send + Sync + Debug {
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
     /// Reopens the file after a [transient](IndexError::Transient) error, if necessary.
     fn reopen_if_failed(&self) -> Result<(), IndexError>;
-    /// The newest snapshot as it is on disk, bypassing the index's cache.
+    /// Takes a snapshot that reads from the file rather than from the index's cache, so that damage in the file is noticed.
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
     /// Writes atomically and durably. Blocks; for the checkpoint thread only.
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError>;
-    /// Rebuilds about `entries` entries of stale lists. If the disk has no room, only removes the old ones. Returns whether there
-    /// is more to do. Blocks, and delays checkpoints for one piece.
+    /// Runs one step of rebuilding the stale secondary lists, handling about `entries` entries. Without `has_room`, it only
+    /// removes old entries. Returns whether there is more to do. Blocks, and checkpoints wait until the step has finished.
     fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError>;
-    /// Copies the next piece of the index to a new file, which finally replaces the old one. Returns whether there is more to do.
-    /// Checkpoints continue meanwhile and are included in the copy. Blocks.
+    /// Runs one step of copying the index to a new file, and returns whether there is more to do. The last step replaces the old
+    /// file with the new one. Checkpoints continue between steps, and are written to both files. Blocks.
     fn renew_on(&self) -> Result<bool, IndexError>;
-    /// Sets the folder and format of the copies that [`Self::renew_on`] makes from now on. Abandons an unfinished copy.
+    /// Sets the folder and format of the new file into which [`Self::renew_on`] copies the index. If such a file is partly
+    /// written, it is abandoned.
     fn renew_into(&self, place: IndexPlace);
     fn place(&self) -> IndexPlace;
-    /// Returns whether all blocks in one piece of the file, including free ones, match their checksums. Returns `None` if the
-    /// piece lies past the end of the file.
+    /// Verifies one fixed-size section of the index file, the one with the number `piece`. Returns whether all its blocks match
+    /// their checksums, including unused blocks. Returns `None` if the section lies past the end of the file.
     fn is_piece_whole(&self, piece: usize) -> Option<bool>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;
     /// [Prefetches](prefetch) the given entries, which must be sorted. With `None`, reads the whole file if it is small. Blocks.
     fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError>;
-    /// Abandons an unfinished copy.
+    /// Stops copying the index to a new file, and discards the partly written file.
     fn stop_renewal(&self);
 }
 

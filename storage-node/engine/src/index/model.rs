@@ -1,4 +1,5 @@
-//! Tests random checkpoints, long-lived snapshots and a copy in progress, on a disk that may fail any call or lose power.
+//! A randomised test of the index. It mixes checkpoints, long-lived snapshots and the copying of the index to a new file, on a
+//! disk that may fail any call or lose power.
 //!
 //! A snapshot that is held keeps returning the same data, or reports that it has ended. A new snapshot shows one whole
 //! checkpoint: the last successful one, or a later one that reported failure. A transient error is never reported as damage.
@@ -47,7 +48,7 @@ fn row(tag: u64, len: usize) -> RowEntry {
     if tag.is_multiple_of(5)
         && let Some(start) = state.first_chunk_mut::<3>()
     {
-        // No object, and one open upload.
+        // These bytes encode the start of a key's state that has no current object and one open multipart upload.
         *start = [1, 0, 1];
     }
 
@@ -358,7 +359,8 @@ fn open(disk: &SimulatedDisk, random: &mut Random) -> RedbIndex {
     RedbIndex::open(place, cache_bytes).unwrap()
 }
 
-/// An earlier release updates the rows but not the lists, which leaves the lists stale.
+/// Older Ringfort versions update the index's rows but not its secondary lists. After such a version has written a checkpoint,
+/// the lists must be recognised as stale and rebuilt.
 #[test]
 fn lists_that_another_release_left_behind_are_made_anew() {
     let mut run = Run::new(1);

@@ -1,4 +1,5 @@
-//! Compares the stored forms that feature level 5 added to the index and the inventory with golden bytes.
+//! Guards the on-disk formats that feature level 5 added to the index and to the inventory file, by comparing their encodings
+//! with golden bytes.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 

@@ -1,5 +1,5 @@
-//! Where a disk's index is stored: beside its segments, or in a folder on a faster device. A move to that folder takes effect
-//! when the file beside the segments is removed.
+//! Where a disk's index is stored: beside its segments, or in a folder on a faster device. The index is moved by copying it to
+//! that folder. The disk switches to the copy at the moment when the original file is removed.
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
@@ -33,7 +33,8 @@ impl IndexPlace {
         }
     }
 
-    /// Returns where the index of a closed disk is, or will be rebuilt, and whether its file exists.
+    /// Returns the place of a disk's index, and whether an index file exists there. If none does, the index will be rebuilt in
+    /// that place. Call this before the disk is opened.
     pub(crate) fn find(
         disk: &Arc<dyn Disk>,
         options: &EngineOptions,
@@ -59,8 +60,8 @@ pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
     }
     disk.create(DOUBT_NAME, 0)?;
     if had_inventory {
-        // Leave an empty inventory. Only a disk with an inventory builds its index in the separate index folder, and the data
-        // disk may have no room for the index.
+        // Replace the inventory file with an empty one instead of leaving none. Without that file, the next start would ignore
+        // the separate index folder and build the index on the data disk, which may have no room for it.
         Inventory::default().write(disk).map_err(io::Error::other)?;
     }
     disk.sync_directory()
@@ -76,9 +77,9 @@ impl Engine {
         Ok(Inventory::read(disk)?.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
     }
 
-    /// Upgrades the disk to the formats of feature level 5: writes an inventory, and converts the index to aligned blocks. Also
-    /// moves the index to [`EngineOptions::index_folder`], if set. Does nothing if the disk is already upgraded, or lacks the
-    /// space.
+    /// Upgrades the disk to the formats of feature level 5: writes an inventory (a file that lists the segments that the disk
+    /// needs), and converts the index to aligned blocks. Also moves the index to [`EngineOptions::index_folder`], if set. Does
+    /// nothing if the disk is already upgraded, or lacks the space.
     ///
     /// # Errors
     /// As [`Engine::renew_index`].
@@ -91,7 +92,8 @@ impl Engine {
 }
 
 impl Store {
-    /// Writes the inventory, and chooses the index's new folder and format. Returns whether the index must now be copied.
+    /// Writes the inventory (the file that lists the needed segments), and chooses the index's new folder and format. Returns
+    /// whether the index must now be copied.
     fn begin_upgrade(&self) -> Result<bool, EngineError> {
         let wanted = IndexPlace::new(&self.disk, self.options.index_folder.as_ref(), true);
         let (len, is_aligned) = self.reading(|| self.index.file_facts())?;
@@ -113,8 +115,8 @@ impl Store {
         self.prefetch_all().map(|()| !is_there)
     }
 
-    /// Whether there is room for the index's optional lists. If the index shares the data disk, `free_min_bytes` must be free,
-    /// because compaction needs the last space more.
+    /// Whether there is room for the index's optional secondary lists. An index on its own device always counts as having room.
+    /// On the data disk, `free_min_bytes` must be free, so that the lists do not take the space that compaction needs.
     pub(crate) fn has_room_for_lists(&self, free_min_bytes: u64) -> bool {
         self.ask_free_bytes() >= free_min_bytes || self.index.place().is_moved
     }

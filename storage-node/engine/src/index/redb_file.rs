@@ -7,9 +7,9 @@
 //!
 //! From feature level 5, the same blocks are stored [aligned](super::aligned).
 //!
-//! redb does not check pages that it reads: a flipped bit in a branch would make it answer "there is no such row", which
-//! no checksum of a value can catch. So every block carries one. Block 0, redb's header, is left to redb's own sums: it
-//! is written in place, and a power loss in the middle of it must not cost the whole index.
+//! redb does not check pages that it reads: a flipped bit in a branch would make it answer "there is no such row", which no
+//! checksum of a value can catch. So every block carries one. Block 0, redb's header, is verified only by redb's own checksums.
+//! It is overwritten in place, so a power loss can tear it, and our checksum would then condemn an index that redb can recover.
 //!
 //! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 
@@ -91,7 +91,8 @@ impl Default for FileLease {
 }
 
 impl FileLease {
-    /// Restricts redb's access. On return, calls that need more have finished and another redb instance may use the file.
+    /// Lowers redb's access to at most `to`, and waits for running calls that exceed the new limit. Afterwards, another redb
+    /// instance may use the file.
     pub(super) fn limit(&self, to: AccessMode) {
         let mut calls = self.calls.lock();
         calls.access = to.min(calls.access);
@@ -243,7 +244,7 @@ impl RedbFile {
         };
         let blocks = len / BLOCK_LEN as u64;
         let mut block = vec![0; BLOCK_LEN];
-        // Blocks next to the bad one may share a sector with it.
+        // Sample blocks across the file. Skip the bad block's neighbours, which may share its unreadable sector.
         (1..=PLACES)
             .map(|place| (bad + place * blocks / (PLACES + 1)) % blocks.max(1))
             .filter(|number| number.abs_diff(bad) > 1)

@@ -1,5 +1,5 @@
-//! One open redb instance on the index file. It ends with the first failed call: redb then gives up on the file, and readers
-//! continue with the next instance.
+//! One open redb instance on the index file. redb refuses all further work after one failed disk call. The engine then discards
+//! the instance and opens a new one, with which readers continue.
 //!
 //! redb does not check what it reads, and panics on some damage. So every value carries our checksum, and every call catches
 //! panics. Damage then leads to a rebuild of the index, and never takes the process down.
@@ -151,7 +151,8 @@ impl DatabaseHandle {
         })
     }
 
-    /// Writes a checkpoint without lists, as the first release does. A copy's lists are built once it is complete.
+    /// Writes a checkpoint to the new file into which the index is being copied. This skips the secondary lists, which are built
+    /// once the file is complete. Ringfort's first release writes all its checkpoints this way.
     pub(super) fn write_to_copy(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             write_changes(transaction, changes, None)
@@ -211,7 +212,8 @@ impl DatabaseHandle {
         self.hold.limit(AccessMode::Reads);
     }
 
-    /// Whether another instance may have overwritten what this one reads.
+    /// Whether this redb instance has lost its access to the file. A newer instance may then have overwritten the pages that this
+    /// one refers to.
     pub(super) fn is_over(&self) -> bool {
         self.hold.access() == AccessMode::Nothing
     }

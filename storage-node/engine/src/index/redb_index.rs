@@ -1,4 +1,5 @@
-//! The index on disk: redb's file, reopened whenever redb gives up on it, and copied to a new file while in use.
+//! The index, stored in a redb file. This module reopens the file after a failed disk call, and can copy the index to a new file
+//! while it is in use.
 
 use super::chunks::ChunkEntry;
 use super::place::IndexPlace;
@@ -16,7 +17,8 @@ use std::io;
 use std::sync::Arc;
 
 pub(crate) const INDEX_NAME: &str = "index.redb";
-/// The copy that will replace the index. One left over from a crash is discarded.
+/// The name of the new file into which the index is copied. Once complete, it replaces the index file. If a crash leaves it
+/// behind, it is discarded.
 pub(crate) const RENEWED_NAME: &str = "index-renewed";
 
 /// The open index file.
@@ -114,7 +116,8 @@ impl RedbIndex {
     fn abandon(&self, renewal: &mut Option<IndexRewrite>) {
         if let Some(renewal) = renewal.take() {
             renewal.abandon();
-            // Any leftover is removed by the next renewal or the next start.
+            // Ignore a failure to remove the partly written file. The next attempt to copy the index, or the next start, removes
+            // it.
             drop(remove_if_there(&*self.target.read().folder, RENEWED_NAME));
         }
     }
@@ -207,8 +210,9 @@ impl Index for RedbIndex {
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
-        // Pause any copy of the index until it has received this checkpoint. The copy updates its derived tables from the old
-        // values, so it must not pick up the new values from the index first.
+        // If the index is being copied to a new file, pause the copying until this checkpoint is in both files. Applying a
+        // checkpoint needs each entry's old value, to update the derived tables. So the copying must not bring the new values
+        // into the new file first.
         let mut renewal = self.renewal.lock();
         let written = handle.write(changes);
         if written.is_err() {
@@ -238,7 +242,8 @@ impl Index for RedbIndex {
             Some(renewal) => renewal,
             none => none.insert(self.begin_renewal()?),
         };
-        // Read under the renewal lock, so that a checkpoint missing from this snapshot reaches the copy after this piece.
+        // Take the snapshot and copy from it while holding the `renewal` lock. A checkpoint that is newer than the snapshot then
+        // reaches the new file afterwards, and is not overwritten with older entries.
         let copied = renewal.copy_on(|| self.read());
         let may_go_on = renewal.may_go_on();
         drop(slot);
@@ -253,7 +258,8 @@ impl Index for RedbIndex {
 
         let writing = self.writing.lock();
         let mut slot = self.renewal.lock();
-        // Another caller may have finished this copy, and begun the next.
+        // The lock was released above. Meanwhile, another caller may have installed the new index file and begun yet another, so
+        // check that the current one is complete.
         match slot.take_if(|it| it.is_complete()) {
             Some(renewal) => self
                 .replace_by(renewal.finish()?, writing, slot)
@@ -276,8 +282,9 @@ impl Index for RedbIndex {
         let _writing = self.writing.lock();
         let file = self.handle_to_read().ok().and_then(|it| it.aligned.clone());
         let checked = file.and_then(|it| it.is_piece_whole(piece).ok());
-        // Report a read error, or a file in the older format, as not whole. Only a walk of the trees can tell whether an
-        // unreadable block, or a block of zeros in that format, is in use.
+        // Return `Some(false)` if the blocks could not be verified, because a read failed or the file has the older, unaligned
+        // format. The caller then walks the B-trees. Only that walk can tell whether a suspect block (unreadable, or all zeros in
+        // the older format) is in use.
         checked.unwrap_or(Some(false))
     }
 

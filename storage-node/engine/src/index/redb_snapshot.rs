@@ -23,8 +23,8 @@ use std::sync::Arc;
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
     handle: Arc<DatabaseHandle>,
-    /// If this snapshot belongs to a second redb instance, the matching snapshot of the main instance. Holding that keeps the
-    /// main instance from overwriting the pages that are read here.
+    /// Set if this snapshot was taken through a second redb instance, opened to bypass the cache. The main instance does not know
+    /// about that reader, so this field holds the same snapshot there, which keeps the pages from being overwritten.
     held: Option<Box<Self>>,
 }
 

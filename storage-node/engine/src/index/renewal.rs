@@ -1,7 +1,7 @@
-//! Copies the index piece by piece while checkpoints continue.
+//! Copies the index to a new file in small steps, while checkpoints continue.
 //!
-//! Each piece is read from its own snapshot. Every checkpoint since the copy began is also written to the copy, after the piece
-//! in flight. So copied data never lags the last checkpoint for long, and the finished copy equals the index.
+//! Each step reads from a fresh snapshot. Each checkpoint waits for the current step, and is then written to both files. So
+//! entries that were already copied stay up to date, and the finished file equals the index.
 
 use super::redb_handle::DatabaseHandle;
 use super::redb_snapshot::RedbSnapshot;
@@ -16,14 +16,14 @@ pub(super) struct IndexRewrite {
     tables: &'static [Definition],
     /// The last key copied from the current table.
     after: Option<Vec<u8>>,
-    /// Why the copy is unusable, if it is.
+    /// The error that has made the new index file unusable, if any.
     failure: Option<IndexError>,
     /// Consecutive failed reads of the index.
     reads_failed: u32,
 }
 
 impl IndexRewrite {
-    /// Starts a copy in an empty file.
+    /// Starts copying the index into `file`, which must be empty.
     pub(super) fn begin(
         file: Arc<dyn DiskFile>,
         cache_bytes: usize,
@@ -38,7 +38,7 @@ impl IndexRewrite {
         })
     }
 
-    /// Copies one piece. Returns whether there is more.
+    /// Copies the next batch of entries to the new index file. Returns whether more remain.
     pub(super) fn copy_on(
         &mut self,
         read: impl FnOnce() -> Result<RedbSnapshot, IndexError>,
@@ -67,7 +67,7 @@ impl IndexRewrite {
         self.tables.is_empty()
     }
 
-    /// Applies a checkpoint to the copy, after it was written to the index.
+    /// Writes a checkpoint to the new index file too. Call this after writing it to the current file.
     pub(super) fn take_in(&mut self, changes: &IndexBatch<'_>) {
         if self.failure.is_none() {
             self.note(self.to.write_to_copy(changes));
@@ -82,7 +82,8 @@ impl IndexRewrite {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether a failed piece may be retried, because the copy is valid so far.
+    /// Whether copying may continue after a failed step: the new file is still valid, and reads of the old file have not failed
+    /// too often in a row.
     pub(super) fn may_go_on(&self) -> bool {
         self.failure.is_none() && self.reads_failed < TRIES
     }
@@ -99,7 +100,8 @@ impl IndexRewrite {
     }
 }
 
-/// Turns an error in the copy into a transient one, because the index itself is unaffected. `Full` stays as it is.
+/// Converts an error from writing the new index file into a transient one, because the current index file is unaffected. `Full`
+/// stays as it is.
 fn of_the_copy(error: IndexError) -> IndexError {
     match error {
         IndexError::Full => IndexError::Full,

@@ -1,4 +1,4 @@
-//! Rows in the index: keys that sort as LIST needs them, and values.
+//! How the index encodes rows. Keys are laid out so that their byte order is the order of S3 listings.
 //!
 //! ```text
 //! objects: key := bucket 16 ‖ object key
@@ -16,7 +16,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_types::id::{BucketId, ObjectKey, RowKey, UploadId};
 
-/// Which of the two tables of rows.
+/// Selects one of the index's two tables of rows: that of objects, or that of the parts of multipart uploads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RowTable {
     Objects,
@@ -35,7 +35,8 @@ pub struct RowEntry {
 }
 
 impl RowEntry {
-    /// Orders two states of one register: by ballot, then by write order.
+    /// Returns the value that decides between two rows for the same key. The higher ballot wins, and at equal ballots the later
+    /// write.
     pub(crate) fn rank(&self) -> (Ballot, u64) {
         (self.ballot, self.sequence)
     }
@@ -77,7 +78,7 @@ pub(super) fn glance(stored: &[u8]) -> Option<(PartitionId, Ballot, &[u8])> {
     Some((partition, ballot, from.0.get(8 + LOCATION_LEN..)?))
 }
 
-/// The table and key of a register.
+/// Returns the index table that holds a row, and the row's encoded key in that table.
 pub(crate) fn index_key(key: &RowKey) -> (RowTable, Vec<u8>) {
     match key.part {
         None => (
@@ -113,7 +114,8 @@ pub(crate) fn part_key(
     .concat()
 }
 
-/// Extracts the key of an object, or of an older version's row, from a key of `objects`. Returns `None` if it is invalid.
+/// Decodes an index key of the table `objects`, without its leading bucket id. The result names an object or one of its older
+/// versions. Returns `None` if the bytes are invalid.
 fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     let key = bytes.get(size_of::<BucketId>()..)?;
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)
@@ -128,7 +130,7 @@ pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     ObjectKey::parse(String::from_utf8(bytes).ok()?)
 }
 
-/// Decodes a table's key into a register. Returns `None` if it is invalid.
+/// Decodes an index key of `table`; the inverse of `index_key`. Returns `None` if the bytes are invalid.
 pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
     let mut from = FieldReader(bytes);
     let bucket = BucketId(from.array()?);

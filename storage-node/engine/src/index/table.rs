@@ -21,7 +21,8 @@ pub(crate) struct Memtable {
     /// The keys of `objects` whose rows hold unpublished events.
     pub outboxes: BTreeSet<Vec<u8>>,
     pub chunks: BTreeMap<ChunkId, Option<ChunkEntry>>,
-    /// Every link that was among `chunks`, even if it has been replaced since.
+    /// The keys of all links (chunks that share another chunk's bytes) that were added to `chunks`. A key stays here even if its
+    /// chunk is later replaced or removed.
     pub links: BTreeSet<LinkKey>,
     pub facts: BTreeSet<FactKey>,
     /// Partitions whose digests have changed.

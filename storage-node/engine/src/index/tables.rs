@@ -8,22 +8,25 @@ pub(super) type Definition = TableDefinition<'static, &'static [u8], &'static [u
 pub(super) const OBJECTS: Definition = TableDefinition::new("objects");
 pub(super) const PARTS: Definition = TableDefinition::new("parts");
 pub(super) const CHUNKS: Definition = TableDefinition::new("chunks");
-/// The [links](super::links) among the chunks. It is always complete.
+/// Lists the [links](super::links): the chunks that share another chunk's bytes. Unlike the optional secondary lists, this table
+/// is always complete.
 pub(super) const LINKS: Definition = TableDefinition::new("links");
 pub(super) const FACTS: Definition = TableDefinition::new("facts");
 pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
 pub(super) const SUMS: Definition = TableDefinition::new("sums");
 pub(super) const META: Definition = TableDefinition::new("meta");
-/// Copies of the object rows that hold unpublished events. This table is queried every second, so unlike the lists it is never
-/// dropped. Older releases cannot leave it stale, because those that ignore it cannot read such rows.
+/// Duplicates the object rows that hold unpublished change events. This table is queried every second, so unlike the optional
+/// secondary lists it is never dropped. A downgrade cannot make it stale: Ringfort versions that do not know this table cannot
+/// read rows with events either.
 pub(super) const OUTBOXES: Definition = TableDefinition::new("outboxes");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
-/// All tables except the lists, in the order in which they are copied. Each table must precede those that are derived from it.
+/// The tables that are copied when the index moves to a new file, in that order: all except the secondary lists. Each table must
+/// precede those that are derived from it.
 pub(super) const ALL: [Definition; 10] = [
     OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, SUMS, META,
 ];

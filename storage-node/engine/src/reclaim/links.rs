@@ -1,7 +1,9 @@
-//! Before a segment is deleted, rewrites each link that points into it as a whole chunk.
+//! A *link* is a chunk that shares the bytes of another chunk. Before compaction deletes a segment, this module gives each link
+//! that points into it a full copy of those bytes.
 //!
-//! The chunk keeps the link's sequence number, like any copy. A link counts at full size towards the live bytes of its target's
-//! segment, so both the choice of segment and the free space already allow for this work.
+//! The new record keeps the link's sequence number, like every record that compaction copies. The space for it is already
+//! accounted for, both when a segment is chosen and in the disk's free space: each link adds its full size to the live bytes of
+//! the segment that it points into.
 
 use super::{Compactor, InFlight, read_whole};
 use crate::index::doubt;
@@ -12,7 +14,8 @@ use crate::types::{CompactReport, EngineError};
 use bytes::Bytes;
 
 impl Compactor {
-    /// Copies the links after `after`. Returns the last one that it has handled, or `None` if no more follow.
+    /// Rewrites the links (chunks that share bytes stored in `segment`) as chunks with their own bytes, starting after `after`.
+    /// Returns the last link handled, or `None` if no more follow.
     pub(super) fn copy_links(
         &self,
         segment: &SegmentFile,
@@ -34,7 +37,8 @@ impl Compactor {
                 return Err(self.store.doubt(doubt("a link has no owner")));
             };
 
-            // The links to one record follow each other, so it is read once.
+            // Links that share the same record are listed consecutively, so caching the last read is enough to read each record
+            // only once.
             last_read.take_if(|(target, _)| *target != link.target);
             let (_, read) = last_read
                 .get_or_insert_with(|| (link.target, read_whole(segment, &chunk.location)));
@@ -44,8 +48,8 @@ impl Compactor {
                     in_flight.bytes += chunk.location.record_len();
                     report.bytes_copied += chunk.location.record_len();
                 }
-                // Skip the link. It still points into this segment, so the check at the end of the copy reports it and keeps the
-                // segment.
+                // The shared bytes are damaged, so skip this link. Compaction's final check will see that it still points into
+                // this segment, report the damage, and keep the segment.
                 Err(EngineError::Corrupt { .. }) => {}
                 Err(error) => return Err(error.clone()),
             }

@@ -1,8 +1,8 @@
-//! Repeats removals of rows whose records may have been lost to rot, before their segment is deleted.
+//! Keeps deleted rows deleted when compaction drops a damaged segment, by writing their removal records again.
 //!
-//! While an older segment holds a removed row, only the removal's record keeps an index rebuild from bringing it back. Unreadable
-//! bytes may have been such records, and nothing identifies them. So every row that is in an older segment but not in the index
-//! is removed again. Chunks are skipped: if one comes back, garbage collection deletes it again.
+//! A deleted row stays in its old segment, and only a later removal record keeps a rebuild of the index from bringing it back.
+//! The damaged bytes may have held removal records, and there is no way to tell for which rows. So every row that is in an older
+//! segment but not in the index is removed again. Chunks are skipped: if one comes back, garbage collection deletes it again.
 
 use super::{Compactor, InFlight};
 use crate::recovery::io_failure;
@@ -17,8 +17,8 @@ use std::sync::Arc;
 const ROWS_A_PIECE: usize = 10_000;
 
 impl Compactor {
-    /// Writes new removals for the removed rows that older segments still hold, in case the originals were in the damaged segment
-    /// `victim`. Later segments cannot hold such rows.
+    /// Writes a new removal record for each deleted row that a segment older than `victim` still holds. `victim` is damaged, and
+    /// the original removal records may have been in it. Newer segments need no scan, because a row always precedes its removal.
     ///
     /// Scans at most one segment, starting at `from`. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
@@ -69,11 +69,13 @@ impl Compactor {
         let Entry::Row { key, ballot, .. } = &record.entry else {
             return Ok(());
         };
-        // Read before the lookup: a concurrent write gets a higher sequence number and survives.
+        // A removal affects only rows with a lower sequence number. Choose its number before the lookup, so that a concurrent
+        // write gets a higher one and survives.
         let now = self.store.state.read().next_sequence.saturating_sub(1);
         let sequence = match self.store.row_of(key)? {
             None => now,
-            // The key was written again after the removal, with a lower ballot. Remove only what is older than that write.
+            // The old record outranks the current row, so the key must have been removed and then written again with a lower
+            // ballot. Give the removal the current row's sequence number, so that it affects only older records.
             Some(row) if row.rank() < (*ballot, record.head.sequence) => row.sequence,
             Some(_) => return Ok(()),
         };

@@ -1,15 +1,16 @@
 //! Decides how much garbage makes a segment worth compacting. The fuller the disk, the lower the threshold. No I/O.
 //!
-//! While overwrites only replace data, a segment's garbage keeps growing, so waiting saves copies. Compaction does not wait if
-//! the amount of data changes. After deletes, users expect the space back. A disk whose data grows, as in a move, will need the
-//! space soon.
+//! While clients only overwrite data, compaction waits: each segment's garbage keeps growing, so compacting later means copying
+//! less. It does not wait if the amount of data shrinks, because users expect deletes to free space. Nor does it wait if the
+//! amount grows, as when partitions move to this disk, because the space will be needed soon.
 
 /// The percentage of garbage that a segment may keep on a disk with plenty of room.
 const PERCENT_MAX: u64 = 40;
 /// The percentage of garbage that a segment may keep on a disk that is almost full. Compaction thus copies at most 49 bytes for
 /// each byte that it frees.
 const PERCENT_MIN: u64 = 2;
-/// Less garbage than this may be only the padding of commits, which a copy would have again.
+/// Below this size, a segment's garbage may be only the padding between commits. Compaction would not free that, because the
+/// copied records are padded too.
 const BYTES_MIN: u64 = 64 << 10;
 
 /// A disk's live bytes when compaction last ran out of work. It is the baseline that tells whether the amount of data is steady.
@@ -30,7 +31,7 @@ pub(super) struct Garbage {
     pub(super) bytes: u64,
 }
 
-/// The garbage that segments may keep on one disk.
+/// How much garbage a segment of this disk may contain before it is worth compacting.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GarbageThreshold {
     /// The percentage of garbage that a segment may keep. Is `None` on a full disk, where deletes are waiting for any space.

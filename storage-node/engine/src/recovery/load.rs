@@ -1,4 +1,5 @@
-//! Loads what a disk knew at its last checkpoint: the anchor, the inventory and the index.
+//! The first phase of recovery: loads the state of the last checkpoint. It reads the anchor file (the disk's ids and synced
+//! position), the inventory (its list of needed segments) and the index.
 
 use super::removals::{ContestedKeys, Removals};
 use super::{Recovery, io_failure, lost, missing};
@@ -144,7 +145,8 @@ impl Recovery {
     }
 }
 
-/// Reads the anchor. Without it the disk's promises are unknown, so the disk does not open.
+/// Reads the anchor file, and fails if it is missing or damaged. That file bounds the Paxos promises that the disk has made.
+/// Without it the disk could break a promise, so it must not open.
 fn open_anchor(disk: &dyn Disk) -> Result<Anchor, EngineError> {
     let what = match Anchor::open(disk) {
         Ok(Some(anchor)) => return Ok(anchor),
@@ -179,7 +181,8 @@ fn cannot_open_index(error: &IndexError) -> EngineError {
     }
 }
 
-/// Returns a stamp with a fresh id for this run of the disk. The id differs from the last run's even if `boot` is the same.
+/// Returns a checkpoint stamp with a fresh run id, which marks all checkpoints until the disk is next opened. The id differs from
+/// the previous one even if the random value `boot` is the same.
 fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> Stamp {
     let mut hasher = blake3::Hasher::new();
     let mut stamp = Stamp::default();
@@ -213,8 +216,9 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
     }
 }
 
-/// Writes this run's id to the inventory. That must happen before the run changes the log or writes a checkpoint. Otherwise the
-/// disk could later trust the index of one of its clones.
+/// Stores the run id, which is new each time the disk is opened, in the inventory file. Checkpoints carry that id, so the disk
+/// can tell its own index from that of a clone. Call this before changing the log or writing a checkpoint, or the disk could
+/// later trust a clone's index.
 fn record_run(
     disk: &dyn Disk,
     inventory: &mut Inventory,
@@ -230,7 +234,8 @@ fn record_run(
 /// Raises the next sequence number above that in every segment's header. The records alone do not show which numbers were used,
 /// because compaction may have deleted the newest ones.
 ///
-/// Numbers must never go back: compaction drops a removal whose number is below the first number of every other segment.
+/// Numbers must never go back: a new removal record with too low a number would look older than every other segment, and
+/// compaction would drop it as obsolete.
 fn skip_used_sequences(state: &mut State) {
     let first_sequences = state.segments.values().map(|it| it.file.first_sequence);
     if let Some(begun) = first_sequences.max() {
@@ -328,7 +333,8 @@ impl<'a> SegmentLoader<'a> {
         for (&number, &entry) in &stored.segments {
             if !self.existing.contains(&number) {
                 self.gone.insert(number);
-                // Without live bytes, nothing new is lost: compaction had emptied the segment, or its loss is already recorded.
+                // A missing segment is a new loss only if it has live bytes. Otherwise compaction had emptied it, or an earlier
+                // start has already recorded its loss.
                 if entry.live_bytes > 0 {
                     self.missing.push((number, entry));
                 }
@@ -357,7 +363,8 @@ impl<'a> SegmentLoader<'a> {
             state.segments.insert(number, segment);
         }
 
-        // Inserting a segment has marked it as changed. Mark the others too, so that the first checkpoint writes the whole list.
+        // The first checkpoint should write the whole list of segments, but writes only those marked as changed. The loop above
+        // has marked the existing segments, so mark the missing ones too.
         state.active.segments.extend(&self.gone);
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Checks that no segment is missing before the index is rebuilt.
 //!
-//! Compaction deletes segments, so a gap in their numbers proves nothing. If a segment really is missing, a rebuild loses its
-//! rows, and also removals, without which older segments bring back removed data. So before the old index is deleted, the disk
-//! durably gives up its identity in every partition, and rewrites the facts that survive only in the index. It becomes a new
-//! member everywhere, and copies what it lacks.
+//! Compaction deletes segments, so a gap in their numbers proves nothing. If a segment really is missing, the rebuilt index lacks
+//! its rows. It also lacks that segment's removal records, so deleted data may come back. So before the old index is deleted, the
+//! disk durably records that it must not vote in any partition. It also logs again the metadata, such as epochs, that survives
+//! only in the index. It then joins each partition as a new replica, and copies what it lacks.
 //!
 //! If the old index is unreadable, the inventory still lists the segments. But it does not say what a missing segment held, so
 //! the disk refuses to open. A disk without an inventory cannot notice the loss, and the rebuild proceeds.
@@ -22,7 +22,8 @@ use crate::inventory::{Inventory, mismatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// If any segments are missing, gives up the disk's identity in every partition. Returns the missing segments.
+/// Returns the segments that are missing. If there are any, first records that the disk has lost data and must stop voting in
+/// every partition.
 pub(super) fn give_up_what_is_gone(
     disk: &Arc<dyn Disk>,
     watchdog: &Arc<Watchdog>,
@@ -55,7 +56,8 @@ fn unknown_loss(segment: u64, doubt: &str) -> EngineError {
     )
 }
 
-/// Refuses to build an index from fewer segments than the inventory lists.
+/// Fails if the inventory (the disk's list of needed segments) names a segment that is not in `there`. An index that was rebuilt
+/// without that segment would silently lack data.
 pub(super) fn check_inventory(
     inventory: Option<&Inventory>,
     there: &BTreeSet<u64>,
@@ -96,8 +98,9 @@ pub(crate) fn missing_segments(
 ) -> Vec<u64> {
     // A segment without live records is not needed: compaction may have deleted it.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
-    // Compaction removes no segment above the checkpoint, so the numbers there have no gaps. That does not hold for the
-    // checkpoint of an unfinished rebuild, which is somewhere in the old log.
+    // Compaction never deletes a segment that is newer than the checkpoint, so every number from there on must exist. The
+    // exception is a checkpoint written during an index rebuild: it lies in the middle of the old log, and gaps after it are
+    // normal.
     let newest = there.last().copied().unwrap_or(0);
     let above = (checkpoint.position.segment..=newest).filter(|_| !checkpoint.is_rebuilding);
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();

@@ -1,10 +1,12 @@
-//! Handles removals when the log is replayed from its start, in memory that does not grow with their number.
+//! Makes an index rebuild apply *removals* (log records that delete a row or chunk) correctly, using bounded memory however many
+//! there are.
 //!
-//! Records are applied in log order. Compaction copies removals forward, so one may come after a newer write; its sequence shows
-//! that it does not apply to that write. One case remains: a row was removed and rewritten with a lower ballot, as on a disk that
-//! left a partition and came back. Until the removal is reached, the removed row hides the new one, because the higher ballot
-//! wins. Such keys are *contested*. Their hashes are recorded in a fixed number of bits, which may give false positives. They are
-//! decided again at the end, when their removals are known: in batches, with as many passes over the log as needed.
+//! Records are applied in log order. Compaction copies removals forward, so one may come after a newer write; its lower sequence
+//! number shows that it does not apply to that write. One case needs more care: a row was removed and rewritten with a lower
+//! ballot, as on a disk that left a partition and came back. Until the removal is reached, the removed row hides the new one,
+//! because the higher ballot wins. Such keys are *contested*. Their hashes are recorded in a fixed number of bits, which may give
+//! false positives. They are decided again at the end, when their removals are known: in batches, with as many passes over the
+//! log as needed.
 
 use super::super::index::rows::{RowTable, index_key};
 use super::super::segment::file::SegmentFile;
@@ -17,7 +19,8 @@ use ringfort_types::id::{ChunkId, RowKey};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// For each record with a corrupt payload, the sequence number of its latest removal.
+/// Tracks whether the rows and chunks in corrupt records were deleted later. Maps each of them to the sequence number of its
+/// latest removal.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     rows: HashMap<(RowTable, Vec<u8>), u64>,
@@ -38,7 +41,7 @@ impl Removals {
         removals
     }
 
-    /// Records a removal if it removes a tracked record.
+    /// If `record` removes one of the tracked rows or chunks, remembers its sequence number.
     pub(super) fn note(&mut self, record: &Record) {
         if self.rows.is_empty() && self.chunks.is_empty() {
             return;
@@ -63,11 +66,13 @@ impl Removals {
     }
 }
 
-/// The size of the bitmap of contested keys (8 MiB). With a million keys in it, about 1 in 64 other keys is a false positive.
+/// The number of bits (8 MiB) in the hashed set of keys that an index rebuild must revisit. With a million keys in the set, about
+/// 1 in 64 other keys is a false positive.
 const BITS: u128 = 1 << 26;
 
-/// A hashed set of the keys whose older row has the higher ballot. Which row is live then depends on whether the older one was
-/// removed. The set may report false positives.
+/// The keys that an index rebuild must revisit, because the log has two rows for them and the earlier row has the higher ballot.
+/// That row wins unless it was removed, which is known only at the end of the log. The set stores hashes, so it may report false
+/// positives.
 #[derive(Debug, Default)]
 pub(super) struct ContestedKeys {
     bits: Vec<u64>,
@@ -105,7 +110,8 @@ impl ContestedKeys {
     }
 }
 
-/// The removals of contested keys in one range of fingerprints, narrowed to fit the memory limit.
+/// The removals that one pass over the log collects. For keys whose hash lies in `from..=to`, it holds the sequence number of the
+/// latest removal. The range shrinks whenever it has more than `most` keys.
 #[derive(Debug)]
 struct RemovalRange {
     from: u128,
@@ -122,7 +128,7 @@ impl RemovalRange {
         let removed_at = self.removed_at.entry(print).or_default();
         *removed_at = sequence.max(*removed_at);
         while self.removed_at.len() > self.most && self.from < self.to {
-            // Leave the upper half to later passes.
+            // Too many keys for memory. Halve the range of hashes, and leave its upper half to later passes over the log.
             self.to = self.from + (self.to - self.from) / 2;
             let to = self.to;
             self.removed_at.retain(|print, _| *print <= to);
@@ -143,8 +149,9 @@ pub(super) struct Log<'a> {
 }
 
 impl Recovery {
-    /// Picks the live row again for each contested key (one whose older row has the higher ballot), now that all removals are
-    /// known. Each round handles as many keys as fit in memory.
+    /// Corrects the rebuilt index for *contested* keys: those where an earlier row has a higher ballot than a later one. The
+    /// replay kept the earlier row, which is wrong if that row had been removed. Each round reads the log again, and handles as
+    /// many keys as fit in memory.
     pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
         let contested = std::mem::take(&mut self.contested);
         if contested.bits.is_empty() {
@@ -170,8 +177,8 @@ impl Recovery {
             })?;
 
             if !part.removed_at.is_empty() {
-                // Forget the rows that were removed, and apply those written afterwards. One pass is enough: in the log, all
-                // copies of a removed row precede anything written after its removal.
+                // Drop each row that is older than its key's latest removal from the index, and apply each newer row. One pass is
+                // enough, because every record of a removed row lies earlier in the log than the rows written after the removal.
                 self.each_of(log, |opening, record| {
                     let Entry::Row { key, .. } = &record.entry else {
                         return Ok(());

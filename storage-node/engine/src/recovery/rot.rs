@@ -1,4 +1,5 @@
-//! Identifies rotten records by their own fields or by the index, and finds the partitions whose replica is lost with them.
+//! Works out what damaged or missing log records held, from their own headers or from the index. If a partition has lost a
+//! current row, this disk must stop voting in that partition.
 
 use super::super::index::facts::SegmentEntry;
 use super::super::index::rows::{RowTable, row_key};
@@ -62,8 +63,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Reports the links that point at corrupt payloads as lost chunks. Call this after the log's tail has been applied, because
-    /// the tail may add or remove links.
+    /// Reports as lost every link (a chunk that shares another chunk's bytes) whose shared bytes are corrupt. Call this only
+    /// after the whole log has been applied, because its last records may add or remove links.
     pub(super) fn name_rotten_links(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         let positions = survey.bad_payloads.iter().map(|it| it.location.position);
         for at in positions.filter(|at| *at < survey.known) {
@@ -73,8 +74,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Uses the index to report what the missing segments held. Returns their facts and links, which the index still has, so that
-    /// they can be rewritten.
+    /// Uses the index to report what the missing segments held. Returns the records that can be written again from the index
+    /// alone: facts (such as a partition's epoch) and links to other chunks' bytes.
     pub(super) fn name_missing(&mut self) -> Result<Vec<QueuedRecord>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
@@ -109,7 +110,8 @@ impl Recovery {
             }
         }
 
-        // A chunk whose bytes are gone is lost. A link that has lost only its own record is rewritten.
+        // A chunk is lost if its bytes were in a missing segment. But if the chunk only links to bytes that are stored elsewhere,
+        // its record can be written again from the index.
         let mut links = Vec::new();
         let mut after = None;
         loop {
@@ -142,20 +144,22 @@ impl Recovery {
             }
         }
 
-        // The index holds the whole value of each fact, so no fact is lost.
+        // Facts (small values such as a partition's epoch) are stored in full in the index, so those in missing segments can be
+        // written again.
         let state = self.store.state.read();
         let sequence = state.next_sequence.saturating_sub(1);
         let gone = state.facts.iter();
         let gone = gone.filter(|(_, fact)| is_gone(fact.location.position));
         let anew = gone.map(|(key, fact)| {
-            // Write the fact as a copy of its missing record, so that its value stays in effect throughout.
+            // Queue the value as if compaction were copying its record. The index then keeps the old entry, and so the value,
+            // until the new record replaces it.
             let from = fact.location;
             fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
         Ok(anew.chain(links).collect())
     }
 
-    /// Marks every partition that the disk holds anything for as lost.
+    /// Reports every partition for which this disk stores anything as lost, so that the disk stops voting in all of them.
     pub(super) fn name_all_partitions(&mut self) {
         let state = self.store.state.read();
         let joined = state.facts.keys().filter_map(|key| match key {
@@ -177,7 +181,8 @@ impl Recovery {
     }
 }
 
-/// The value of a [`FactKey::Lost`]: the join epoch plus one, so that epoch 0 can be marked as lost too.
+/// Encodes the epoch at which the disk `joined` a partition as the value of a [`FactKey::Lost`]. A stored zero means that nothing
+/// was lost, so the value is the epoch plus one.
 fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }

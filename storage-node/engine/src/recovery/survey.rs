@@ -10,11 +10,11 @@ use super::{Recovery, io_failure, lost};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the first pass found.
+/// What recovery found in its first pass over the log, before applying any record.
 #[derive(Debug, Default)]
 pub(super) struct LogSummary {
     pub(super) known: Position,
-    /// Where each segment's records end, and whether it is closed.
+    /// For each segment, the offset at which its records end, and whether it has an end marker.
     pub(super) ends: BTreeMap<u64, (u64, bool)>,
     /// Ranges that do not parse as records: segment, from, to.
     pub(super) bad: Vec<(u64, u64, u64)>,
@@ -63,7 +63,8 @@ impl Recovery {
     }
 
     /// Whether the log ends before the index's checkpoint. That happens if the disk was rolled back while its index, on another
-    /// device, was not. The first pass starts at the checkpoint, so if it found nothing, this scans the segment from its start.
+    /// device, was not. `survey` covers only the log after the checkpoint. If that part is empty, this scans `segment` from its
+    /// start to find the real end.
     fn ends_before_checkpoint(
         &self,
         segment: &SegmentFile,
@@ -122,7 +123,7 @@ impl Recovery {
             }
         }
 
-        // Bad bytes after that position are a torn write. Cut the log at the first of them.
+        // Bad bytes after the last position known to be synced are a torn write. Cut the log at the first of them.
         let mut cut: Option<Position> = None;
         let mut tear = |at: Position| cut = Some(cut.map_or(at, |cut| cut.min(at)));
         for (segment, from, to) in &survey.bad {

@@ -4,8 +4,8 @@
 //! The tail is first appended to a fresh segment, along with recovery's own records. Then it is rewritten in place, so that a
 //! sync brings it to disk even if an earlier sync failed. Rewriting the same bytes is harmless if the power fails meanwhile.
 //!
-//! The copy comes first because hardware may corrupt the sector that it is writing, including acknowledged data. The copy is
-//! skipped only if the disk has no space for it.
+//! Appending comes first because a power loss may corrupt the sector that is being rewritten, which may hold acknowledged data.
+//! Appending is skipped only if the disk has no space for it.
 
 use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::file::SegmentFile;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, IoSlice};
 
-/// One record of the tail.
+/// One record of the log's *tail*: the last part, which can be read but may never have been synced.
 pub(super) struct TailRecord {
     at: Location,
     entry: record_format::Entry,
@@ -64,7 +64,8 @@ impl TailRecord {
 }
 
 impl Recovery {
-    /// Makes the tail durable and applies it, along with the facts that recovery must record.
+    /// Makes `tail` (the log's last records, which may never have been synced) durable, and adds it to the index. Also writes
+    /// `facts`, the records that recovery itself has produced.
     pub(super) fn settle(
         &self,
         tail: &[TailRecord],
@@ -91,8 +92,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// Makes the tail durable in place. After a failed sync, pages are marked clean, so the page cache may show data that is not
-    /// on disk and never will be. A power loss would then leave an unidentifiable hole in the log, even if there are copies.
+    /// Writes the log's last, possibly unsynced records over themselves, and syncs them. A sync alone is not enough: after an
+    /// earlier failed sync, the kernel marks pages as clean although they never reached the disk. A power loss would then leave
+    /// unidentifiable bytes in the log, even if the records were also appended elsewhere.
     fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {

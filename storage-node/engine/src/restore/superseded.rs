@@ -20,7 +20,8 @@ use std::io;
 /// The records whose header is intact but whose payload is damaged, and what the rest of the log says about them.
 #[derive(Debug, Default)]
 pub(super) struct DamagedPayloads {
-    /// For the position of each damaged record, the writes that use its payload: the record itself, and every link to it.
+    /// Maps the position of each damaged record to the writes that need its payload: the record itself, and every link (a chunk
+    /// that shares those bytes).
     users: HashMap<Position, Vec<Write>>,
     /// The history of each row or chunk that appears in `users`.
     histories: HashMap<Subject, History>,
@@ -46,7 +47,8 @@ struct Rank {
     /// The ballot of a row. Chunks and links have none.
     ballot: Option<Ballot>,
     sequence: u64,
-    /// False for a link. Compaction replaces a link with a whole chunk of the same sequence number, and that chunk must win.
+    /// Whether the record holds its own bytes, rather than linking to another chunk's. This breaks a tie: compaction replaces a
+    /// link with a full copy under the same sequence number, and the full copy must win.
     has_payload: bool,
 }
 
@@ -118,7 +120,8 @@ impl DamagedPayloads {
                 self.learn_write(record, record.location.position);
             }
             Entry::Link { target, .. } => {
-                // The index ignores a link into a missing segment, so such a link replaces nothing.
+                // A link shares the bytes at `target`. If their segment is not restored, the index will ignore the link, so it
+                // cannot count as a replacement for a damaged record.
                 if kept.binary_search(&target.position.segment).is_ok() {
                     self.learn_write(record, target.position);
                 }
@@ -149,7 +152,7 @@ impl DamagedPayloads {
     fn is_live(&self, write: &Write) -> bool {
         let history = &self.histories[&write.subject];
         let is_removed = write.rank.sequence < history.removed_at;
-        // Two records of equal rank are an original and its copy. Either can stand in for the other.
+        // An equal rank counts as a replacement too: it means that one record is an exact copy of the other, as compaction makes.
         let is_replaced = history.current >= Some(write.rank);
         !is_removed && !is_replaced
     }

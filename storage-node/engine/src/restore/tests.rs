@@ -67,7 +67,7 @@ fn churn(engine: &Engine, time: u64) -> u64 {
         .sum()
 }
 
-/// Lists the files, and copies one after the other while the disk works.
+/// Simulates a backup of a disk in use: lists the files once, and copies them one by one, with writes and compaction in between.
 fn copy_live(disk: &SimulatedDisk, engine: &Engine) -> SimulatedDisk {
     let copy = SimulatedDisk::new(2);
     for (time, name) in (2..).zip(disk.list().unwrap()) {

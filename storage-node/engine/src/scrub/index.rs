@@ -38,15 +38,19 @@ struct IndexScan {
     stage: Stage,
     counts: TableCounts,
     digests: HashMap<PartitionId, Digest>,
-    /// A checksum of the rows that may hold garbage. The entries of their list are subtracted from it, so it must end at zero.
+    /// Verifies the secondary list of rows that may hold garbage. The scan adds each such row of the primary table to this
+    /// checksum, and subtracts each entry of the list. The result must be zero.
     bare: Leaves,
-    /// A checksum of the rows that mention uploads. The entries of their list are subtracted from it, so it must end at zero.
+    /// Verifies the secondary list of rows that mention uploads. The scan adds each such row of the primary table to this
+    /// checksum, and subtracts each entry of the list. The result must be zero.
     uploads: Leaves,
-    /// A checksum of the rows that hold events. The entries of their list are subtracted from it, so it must end at zero.
+    /// Verifies the secondary list of rows with unpublished events. The scan adds each such row of the primary table to this
+    /// checksum, and subtracts each entry of the list. The result must be zero.
     outboxes: Leaves,
-    /// A checksum of the chunks that are links. The entries of the table of links are subtracted from it, so it must end at zero.
+    /// Verifies the table of links (chunks that share another chunk's bytes). The scan adds each link among the chunks to this
+    /// checksum, and subtracts each entry of that table. The result must be zero.
     links: u32,
-    /// The approximate size of the last page.
+    /// The approximate number of bytes that the last step read.
     bytes: u64,
 }
 
@@ -154,7 +158,8 @@ impl IndexScan {
         }
     }
 
-    /// Checks that facts and segments are readable, and that the counts and sums match what the walk found.
+    /// Checks that the index's metadata tables are readable, and that the stored entry counts and partition checksums match those
+    /// that this scan has computed.
     fn rest(&mut self) -> Result<(), IndexError> {
         self.snapshot.facts()?;
         self.snapshot.segments()?;
@@ -168,7 +173,8 @@ impl IndexScan {
         self.sums()
     }
 
-    /// Checks that the leaves match the tables, by comparing sums.
+    /// Checks the next page of the table `leaves`, which lists all rows and chunks by hash bucket. After the last page, the
+    /// checksums computed from its entries must equal the partitions' stored checksums.
     fn lists(&mut self, after: Option<LeafEntry>) -> Result<Stage, IndexError> {
         let mut page = self.snapshot.listed(after.as_ref(), PAGE)?;
         for LeafEntry { leaf, key, ballot } in &page {
@@ -227,7 +233,7 @@ impl IndexScan {
         }
     }
 
-    /// Checks that the stored sums match what the walk found.
+    /// Checks that each partition's stored checksums equal those that this scan has computed.
     fn sums(&mut self) -> Result<(), IndexError> {
         for (partition, kept) in self.snapshot.digests()? {
             if self.digests.remove(&partition).unwrap_or_default() != kept {
@@ -249,7 +255,7 @@ impl Drop for RewriteInProgress<'_> {
     fn drop(&mut self) {
         let store = &self.0.store;
         let index = Arc::clone(&store.index);
-        // If the disk hangs, give up. The next copy or the next start removes the unfinished file.
+        // Ignore the error if the disk hangs. The next attempt to copy the index, or the next start, removes the unfinished file.
         drop(in_task(|| {
             store.watchdog.offload(move || index.stop_renewal())
         }));
@@ -260,7 +266,7 @@ impl Engine {
     /// Verifies the blocks of an index on a spinning disk in file order, which needs few seeks.
     ///
     /// Returns `true` if [`Engine::walk_index`] may be skipped: all blocks are intact, no record is in a missing segment, and the
-    /// file is too large for a walk to find it cached.
+    /// file is large. A small file is in the page cache after this scan, so walking it is cheap.
     ///
     /// # Errors
     /// `Io` if the disk does not respond.
@@ -284,9 +290,9 @@ impl Engine {
         Ok(false)
     }
 
-    /// Checks the whole index file as it is on disk: block and value checksums, order, counts and sums. Returns a description of
-    /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. The file may grow meanwhile, because
-    /// checkpoints cannot reuse the pages of the walk's snapshot.
+    /// Checks the whole index file as it is on disk: block and value checksums, order, entry counts and partition checksums.
+    /// Returns a description of what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. The file may grow
+    /// meanwhile, because checkpoints cannot reuse the pages of the walk's snapshot.
     ///
     /// # Errors
     /// `Io` if the disk does not respond. `WritesClosed` if the engine stops.

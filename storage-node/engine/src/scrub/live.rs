@@ -53,7 +53,7 @@ impl Engine {
             };
             let mut rotten = Vec::new();
             for live in live_records(&inner.store, &is_in)? {
-                // Check again: compaction may have moved it since the page was read.
+                // Check the record again, because compaction may have moved it since its index entry was read.
                 if inner.is_rotten(&live.rotten)? {
                     inner.store.note_rot(live.rotten.segment());
                     rotten.push(live.rotten);
@@ -66,7 +66,8 @@ impl Engine {
         .await
     }
 
-    /// Notes that a chunk's bytes are damaged, so that nothing links to them. Returns the other chunks that share them.
+    /// Notes that a chunk's bytes are damaged, so that no new chunk is stored as a link to them. Returns the other chunks that
+    /// already share those bytes, and so are damaged too.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -78,8 +79,8 @@ impl Engine {
             };
             store.note_rot(at.position.segment);
             let mut others = store.links_to(at.position)?;
-            // If `id` is a link, add the original chunk, whose id is found only in the record's head. If the head is damaged too,
-            // a scrub finds that chunk.
+            // If `id` only links to these bytes, also report the chunk that originally stored them. That chunk's id must be read
+            // from the record's header. If the header is damaged too, a later scrub finds the chunk.
             if others.contains(&id)
                 && let Some(file) = store.segment(at.position.segment)
                 && let Ok(Entry::Chunk { id: first, .. }) =
@@ -103,7 +104,8 @@ impl Inner {
         }
         match self.store.segment(rotten.at.position.segment) {
             Some(file) => Ok(!reads_back(&file, rotten)?),
-            // The segment is gone. Ask the index again: if the record has moved, compaction removed the segment.
+            // The segment is gone, so ask the index again. If the record has moved meanwhile, compaction deleted the segment and
+            // nothing is wrong. Otherwise the record is lost.
             None => Ok(self.location_now(rotten)? == Some(rotten.at)),
         }
     }
@@ -147,7 +149,8 @@ pub(crate) fn live_records(
         after = Some(*last);
         for (id, chunk) in page {
             if let Some(link) = chunk.link.filter(is_in) {
-                // No data is lost with a link's own record, because the index can reconstruct it.
+                // This record holds only a link to another chunk's bytes. The index can reconstruct it, so report it as holding
+                // no live data.
                 let held = CorruptContent::Superseded;
                 found.push(live(CorruptRecord::Chunk { id }, link, None, held));
             }

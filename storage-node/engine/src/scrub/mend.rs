@@ -1,4 +1,5 @@
-//! What a disk can do about rot without another replica: rewrite a record, and abandon a segment.
+//! Repairs that a disk can make without another replica: rewriting a damaged record from the index, and having compaction empty
+//! and delete a damaged segment.
 
 use super::{CorruptRecord, Corruption};
 use crate::queue::{QueuedRecord, RecordSource};
@@ -60,7 +61,8 @@ impl Engine {
         };
 
         let (sender, done) = oneshot::channel();
-        // Queue it like a compaction copy, so that the writer accepts it only if the original is still live.
+        // Queue the record as if compaction were copying it. The writer then skips it if the damaged original has been superseded
+        // meanwhile.
         self.inner.queue.push(QueuedRecord {
             entry,
             first: state,

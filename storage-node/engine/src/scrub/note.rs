@@ -14,7 +14,7 @@ use std::io::{self, IoSlice};
 const NOTE_NAME: &str = "scrub";
 const MAGIC: [u8; 8] = *b"RFSCRUB1";
 const HEAD_LEN: usize = MAGIC.len() + 4 + 4;
-/// A larger length means corruption.
+/// The maximum length of the saved progress. A file that claims more is corrupt.
 const LEN_MAX: usize = 1 << 20;
 
 impl Engine {

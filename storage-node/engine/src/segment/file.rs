@@ -33,8 +33,8 @@ const PREFIX: &str = "segment-";
 pub struct SegmentFile {
     pub number: u64,
     pub(crate) first_sequence: u64,
-    /// The number of the segment that was begun before this one. Is 0 for a segment below the checkpoint, whose header is not
-    /// read because recovery does not need this number there.
+    /// The number of the segment that was begun before this one. Recovery needs this only for the segments that it replays. For
+    /// segments older than the last checkpoint, the header is not read and this is 0.
     pub(crate) previous: u64,
     pub(crate) salt: [u8; 16],
     pub file: Arc<dyn DiskFile>,
@@ -156,7 +156,7 @@ impl SegmentFile {
         Ok(self.with(disk.open(&segment_name(self.number))?))
     }
 
-    /// Whether the header on disk still matches memory.
+    /// Whether the segment's header can be read from the disk, and agrees with the values in `self`.
     pub(crate) fn is_header_good(&self, (disk_id, cluster): (DiskId, ClusterId)) -> bool {
         let said = read_header(&*self.file, disk_id, cluster, self.number);
         said.is_some_and(|(first_sequence, _)| first_sequence == self.first_sequence)

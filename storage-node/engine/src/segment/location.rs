@@ -12,7 +12,7 @@ pub struct Position {
     pub offset: u64,
 }
 
-/// Where one record is, and how long its pieces are.
+/// The position of one log record, and the lengths of its metadata and payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Location {
     /// The position of the record's first byte.

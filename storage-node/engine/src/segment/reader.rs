@@ -118,7 +118,7 @@ pub(crate) fn read_payload(
 }
 
 /// Reads a range of an encrypted chunk without verifying it: decryption will check the authentication tags. Returns `None` if the
-/// chunk is not encrypted, because the result is sent without TLS.
+/// chunk is not encrypted, because the caller sends the result without TLS, and must not expose plaintext.
 pub(crate) fn read_ciphertext(
     file: &dyn DiskFile,
     salt: &[u8; 16],

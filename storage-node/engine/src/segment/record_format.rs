@@ -55,7 +55,8 @@ use super::location::{Location, Position};
 
 /// Records begin at multiples of this.
 pub(crate) const RECORD_ALIGN: u64 = 64;
-/// Commits begin at multiples of this: a torn sector never holds bytes of two commits.
+/// Each group commit begins at a multiple of this sector size. No sector is shared by two commits, so a torn write cannot damage
+/// an earlier commit.
 pub(crate) const COMMIT_ALIGN: u64 = 512;
 /// Length of the fixed head.
 pub(crate) const HEAD_LEN: usize = 64;
@@ -105,7 +106,8 @@ impl RecordHeader {
         (usize::try_from(head.fields_len).ok()? <= FIELDS_LEN_MAX).then_some(head)
     }
 
-    /// Length of fields and frame sums.
+    /// Returns the length of the metadata between the head and the payload: the record's fields, and one checksum for each 64 KiB
+    /// frame of the payload.
     pub(crate) fn meta_len(&self) -> u32 {
         self.fields_len + 4 * frame_count(self.payload_len)
     }
@@ -121,7 +123,7 @@ pub(crate) fn record_len(meta_len: u32, payload_len: u32) -> u64 {
     (HEAD_LEN as u64 + u64::from(meta_len) + u64::from(payload_len)).next_multiple_of(RECORD_ALIGN)
 }
 
-/// The checksum of head, fields and frame sums.
+/// Computes the salted checksum of everything before a record's payload: its head and its metadata.
 pub(crate) fn head_crc(salt: &[u8; 16], head: &[u8; HEAD_LEN], meta: &[u8]) -> u32 {
     let crc = crc32c::crc32c(salt);
     let crc = crc32c::crc32c_append(crc, &head[..CRC_AT]);
@@ -140,7 +142,7 @@ pub(crate) fn frame_sum(frame: &[u8]) -> u32 {
     crc::append(0, frame)
 }
 
-/// The checksum of each frame of a payload that comes in two pieces.
+/// Returns a checksum for each 64 KiB frame of a payload, which is `first` followed by `second`.
 pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     let mut sums = Vec::with_capacity((first.len() + second.len()).div_ceil(FRAME_LEN));
     let mut crc = 0;

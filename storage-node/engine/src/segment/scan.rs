@@ -54,8 +54,8 @@ pub struct Scanner<'a> {
     offset: u64,
     verifies: bool,
     hashes_chunks: bool,
-    /// Whether to continue when no sector of the read window is readable. Other scans fail then, because the device seems to be
-    /// gone.
+    /// Whether to continue even if every sector of a read fails. If this is `false`, the scan returns an error in that case,
+    /// because the whole device seems to be gone.
     is_salvaging: bool,
     window: Vec<u8>,
     window_at: u64,

@@ -2,7 +2,8 @@
 //!
 //! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
 //! the index, then their submitters are notified. Only writes to a spinning disk ever wait for a timer. A commit stays within one
-//! segment, and only one is in flight at a time, so a record that names position P as synced proves everything before P.
+//! segment, and only one is in flight at a time, and each record stores how far the log was synced before its commit. So any
+//! intact record proves to recovery that the log is durable up to that position.
 
 mod link;
 mod recover;
@@ -40,7 +41,7 @@ use write::write_commit;
 /// After this much idle time, the last synced position is written to the anchor file (docs/internals/design/disks.md).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// Replaces [`QUIET_AFTER`] on a spinning disk after a commit of only large chunks. With the shorter time, a slow upload would
-/// pay a seek to the anchor after each chunk.
+/// look idle after each chunk, and pay a seek to store the synced position in the anchor file.
 const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
 /// The interval between commits while uploads stream to a spinning disk. A sync costs about three seeks, so chunks should share
 /// it.
@@ -128,8 +129,9 @@ impl Writer {
         }
     }
 
-    /// Records the synced position in the anchor while the writer is idle. If another thread is writing the anchor, this is left
-    /// to the next pause: a commit that arrives now would otherwise wait for that thread's syncs too.
+    /// Stores in the anchor file how far the log is synced. Call this when the writer is idle. It does nothing if another thread
+    /// is writing that file, because waiting for that thread's syncs could delay the next commit. The next idle period catches
+    /// up.
     pub(crate) fn on_quiet(&self) {
         if !self.store.anchor.is_locked() {
             self.write_anchor();
@@ -163,8 +165,9 @@ impl Writer {
         }
 
         self.ask_free_bytes_now_and_then();
-        // Wait for a checkpoint if too many changes are in memory, but never during recovery. A replay from such a checkpoint
-        // would skip the records that are not yet re-appended, and any damage that is not yet recorded.
+        // Wait for a checkpoint if too many changes are in memory, but never during recovery. If recovery crashed after a
+        // checkpoint, the next start would resume from there. It would miss the records that recovery had yet to append again,
+        // and any damage that it had yet to record.
         if !self.is_recovering && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
@@ -271,7 +274,8 @@ impl Writer {
                     Entry::EndMarker => false,
                     _ => true,
                 };
-                // Compaction's copies are checked against the index too, so within a commit a copy may only follow other copies.
+                // A record that compaction copies must not follow a new write in the same commit. The index decides whether the
+                // record is still live, and would not yet show that the write has superseded it.
                 let is_copy =
                     |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
@@ -312,8 +316,9 @@ impl Writer {
                     || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
                 let options = &self.store.options;
                 let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-                // Bodies must leave room for writing every link out as a whole chunk. Deletes may use that room, or a disk full
-                // of links could never be emptied.
+                // Some free space is set aside for links (chunks that share another chunk's bytes), because each may need its own
+                // copy later. Large writes must not use that space. Small rows such as deletes may, or a disk full of links could
+                // never be emptied.
                 let has_room = match wants_room {
                     true => self.store.unclaimed_bytes() >= options.left_by_bodies(),
                     false => free >= options.left_by_small_rows(is_reclaiming),
@@ -333,10 +338,12 @@ impl Writer {
         }
     }
 
-    /// Whether a row should be admitted as a delete on a full disk, despite its size. That applies to a row that may remove a
-    /// version, or end an upload or a rewrite: it is large only because it repeats the key's current body.
+    /// Whether a full disk should accept a large row because the row may free space. That applies if it may remove an object
+    /// version, end a multipart upload, or end a rewrite (a change in how a version is stored). Such a row is large only because
+    /// it also carries the key's current inline body.
     ///
-    /// `free` must suffice for a delete. If the body grows, the row must also leave room for compaction.
+    /// The disk must still have as many `free` bytes as an ordinary delete needs. If the body grows, the row must also leave room
+    /// for compaction.
     fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);
@@ -487,8 +494,8 @@ impl Writer {
         let applied: Vec<_> = commit
             .into_iter()
             .map(|prepared| {
-                // If indexing fails, close the disk. The record is durable and the next start will find it, so the replica must
-                // not go on voting as if it were absent.
+                // If indexing fails, stop accepting writes. The record is durable and the next start will find it, so the replica
+                // must not go on voting as if it were absent.
                 let result = self.apply(&prepared).map_err(|error| {
                     let why = format!("cannot apply a durable record: {error}");
                     self.store.gate.close_until_restart(&why)
@@ -559,13 +566,14 @@ impl Writer {
         if refused.is_writes_closed() {
             return refused;
         }
-        // Sync too: the refusal must survive a power loss.
+        // Sync the truncation, or a power loss could bring back records whose write was reported as failed.
         let cut = segment.file.set_len(start);
         let cut = cut.and_then(|()| segment.file.sync().map_err(sync_failed));
         if let Err(error) = cut {
             let why = format!("cannot cut off a failed write: {error}");
             return match is_transient(&error) {
-                // The leftovers come after all acknowledged data, just as after a crash.
+                // A restart is enough. The partly written bytes lie after all acknowledged data, so recovery handles them as it
+                // would after a crash.
                 true => self.store.gate.close_until_restart(&why),
                 false => self.store.gate.close(&why),
             };
@@ -589,8 +597,8 @@ impl Writer {
     }
 }
 
-/// Whether to pad a record so that its payload starts on a page boundary, which allows a direct write without copying.
-/// Compaction's copies are never padded, so that they are no larger than their originals.
+/// Whether to pad a record so that its payload starts on a page boundary, which allows a direct write without copying. Records
+/// that compaction copies are never padded, so that they are no larger than their originals.
 fn starts_on_page(item: &QueuedRecord) -> bool {
     matches!(
         (&item.origin, &item.entry),

@@ -3,8 +3,8 @@
 //! A segment's blocks are preallocated but unwritten. The first write to each changes the file's metadata, so most file systems
 //! commit their journal in the fsync. Writing zeros after one commit saves the following commits that cost.
 
-/// A commit of up to this size counts as small. For larger ones, a commit of the file system's journal costs less than writing
-/// every byte twice.
+/// Zeros are written ahead of the log only for commits of up to this size. The zeros spare each sync a write to the file system's
+/// journal, but every byte is then written twice, which does not pay off for larger commits.
 const SMALL_BYTES: u64 = 32 << 10;
 /// Replaces [`SMALL_BYTES`] on a spinning disk, where a commit of the file system's journal costs two seeks.
 const SMALL_SEEKING_BYTES: u64 = 768 << 10;
@@ -48,7 +48,7 @@ impl Preallocation {
 mod tests {
     use super::*;
 
-    /// The numbers of the commits that get zeros.
+    /// Simulates commits of the given sizes, and returns the indexes of those after which zeros are written ahead.
     fn with_zeros(sizes: impl IntoIterator<Item = u64>, room_end: u64, seeks: bool) -> Vec<usize> {
         let (mut zeros, mut end) = (Preallocation::default(), 0);
         let commits = sizes.into_iter().enumerate().filter_map(|(number, size)| {

@@ -1,12 +1,13 @@
-//! Updates and repairs the anchor.
+//! Updates and repairs the anchor: the small file that stores how far the log is synced, and an upper bound on the disk's Paxos
+//! promises.
 
 use super::Store;
 use crate::types::EngineError;
 use ringfort_ring::invariant;
 
 impl Store {
-    /// Durably writes the last synced position to the anchor, and `horizon` to both of its slots. Does nothing if they are there
-    /// already.
+    /// Durably updates the anchor file with the log's synced position and with `horizon`, the upper bound on this disk's Paxos
+    /// promises. The horizon is written to both of the file's slots. Does nothing if the file is already up to date.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
@@ -21,8 +22,8 @@ impl Store {
         Ok(())
     }
 
-    /// Advances the synced position in both slots of the anchor beyond a closed segment, so that the segment can be deleted. If a
-    /// slot pointed into a deleted segment, a recovery without an index would conclude that acknowledged records are lost.
+    /// Prepares the deletion of `segment`: makes both slots of the anchor file say that the log is synced beyond it. If a slot
+    /// pointed into a deleted segment, a recovery without an index would conclude that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
         let horizon = anchor.facts.horizon;
@@ -39,7 +40,7 @@ impl Store {
         Ok(())
     }
 
-    /// Returns whether either anchor slot was bad. If so, and `mends` is set, rewrites both.
+    /// Returns whether either of the anchor file's two slots was damaged. If so, and `mends` is set, rewrites both.
     pub fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         let mut anchor = self.anchor.lock();
         if anchor.is_good() {

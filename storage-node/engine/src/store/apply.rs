@@ -1,4 +1,4 @@
-//! Applies durable records to the tables, and keeps the counts, sums and digests in step.
+//! Adds durable log records to the in-memory index, and updates the entry counts, usage totals and partition checksums to match.
 
 use super::{State, Store};
 use crate::index::chunks::ChunkEntry;
@@ -26,7 +26,7 @@ pub struct DurableRecord<'a> {
 /// How a record was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApplyOutcome {
-    /// Ballot order and sequence order agree.
+    /// The normal case: if the key already had a row, the one written earlier does not have the higher ballot.
     InOrder,
     /// Of two rows for one key, the one written earlier has the higher ballot. That row wins unless it has been removed.
     Inverted,
@@ -43,7 +43,7 @@ impl State {
         self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
             // Advance the segment's end now. Otherwise its live bytes could exceed its size until the whole commit is applied,
-            // and the excess would count as space claimed by links.
+            // and the excess would be mistaken for bytes that several chunks share, and subtracted from the disk's free space.
             let end = location.position.offset + location.record_len();
             segment.end = segment.end.max(end);
         });
@@ -58,7 +58,8 @@ impl State {
 
     fn take_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
-            // A segment file that was missing at an earlier start and has returned is listed as empty, so its records lie past its end.
+            // The record must have been counted in its segment's live bytes. The exception is a segment whose file was missing at
+            // an earlier start and has reappeared: the index lists it as empty, so its records lie past `segment.end`.
             invariant!(
                 location.position.offset >= segment.end
                     || segment.live_bytes >= segment.removal_bytes + location.record_len(),
@@ -147,7 +148,8 @@ impl State {
 }
 
 impl Store {
-    /// Adds a durable record to the index. The highest ballot wins, not the later position.
+    /// Adds a durable record to the index. If a key has several rows, the index keeps the one with the highest ballot, wherever
+    /// it lies in the log.
     pub fn apply(&self, record: &DurableRecord<'_>) -> Result<ApplyOutcome, EngineError> {
         let location = record.location;
         let mut applied = ApplyOutcome::InOrder;
@@ -184,7 +186,8 @@ impl Store {
             }
             Entry::DropRow { key, .. } => {
                 let at = index_key(key);
-                // The writer has already compared the ballots. Here, remove the row only if it was written before this removal.
+                // The writer checked the row's ballot before it logged this removal, so only the order matters here: remove the
+                // row if it was written before the removal.
                 let old = self.row(&at)?;
                 let old = old.filter(|old| old.sequence < record.sequence);
                 let sum = self.sum_of_change(&at, old.as_ref(), None)?;
@@ -252,8 +255,8 @@ impl Store {
     }
 
     fn apply_chunk(&self, id: ChunkId, new: ChunkEntry) -> Result<(), EngineError> {
-        // Ignore a link into a missing segment. If compaction deleted that segment, the log later has either a whole copy of the
-        // chunk or its removal.
+        // Ignore a link (a chunk that shares another chunk's bytes) if the segment with those bytes is gone. If compaction
+        // deleted that segment, a later record either stores this chunk in full or removes it.
         if new.link.is_some() && self.segment(new.location.position.segment).is_none() {
             return Ok(());
         }
@@ -271,7 +274,8 @@ impl Store {
     fn apply_fact(&self, key: FactKey, value: Ballot, location: Location) {
         let mut state = self.state.write();
         let old = state.facts.get(&key).copied();
-        // For equal values the later record wins, so a copy replaces its original.
+        // Keep the higher value. If the values are equal, keep the later record, so that the index follows a record that
+        // compaction has copied.
         if old.is_some_and(|old| {
             old.value > value || (old.value == value && old.location.position >= location.position)
         }) {

@@ -1,5 +1,5 @@
-//! A disk's facts (floors, epochs, generations and so on), in memory. A partition's facts are stored together, because every
-//! request needs all of them.
+//! Keeps a disk's *facts* in memory: small values of a partition or bucket that only rise, such as a partition's epoch. A
+//! partition's facts are stored together, because every request needs all of them.
 
 use super::super::index::facts::FactEntry;
 use super::super::segment::record_format::FactKey;
@@ -10,7 +10,7 @@ use ringfort_ring::invariant;
 use ringfort_types::id::BucketId;
 use std::collections::HashMap;
 
-/// What a fact belongs to.
+/// The partition or bucket that a stored value, such as an epoch, belongs to.
 enum FactScope {
     Partition(PartitionId),
     Bucket(BucketId),
@@ -32,7 +32,7 @@ impl FactScope {
 
 type StoredFact = Vec<(FactKey, FactEntry)>;
 
-/// The newest fact of each key.
+/// The current metadata values ("facts") of all partitions and buckets, such as each partition's epoch.
 #[derive(Debug, Default)]
 pub struct Facts {
     partitions: PartitionMap<StoredFact>,

@@ -1,4 +1,5 @@
-//! Decides what a failure of the index or of a write means: a retry, a refusal, or a closed disk.
+//! Decides how to handle a failure of the index or of a write: retry it, fail only that operation, or stop accepting writes on
+//! this disk.
 
 use super::{DOUBT_NAME, Store};
 use crate::disk::{is_full, is_transient};
@@ -11,7 +12,8 @@ impl Store {
     pub fn doubt(&self, error: IndexError) -> EngineError {
         let why = match error {
             IndexError::Full => return EngineError::Full,
-            // The failed device holds only the index, which can be rebuilt. So the disk keeps its identity.
+            // The sync failed on a separate device that holds only the index. The log is unaffected, so rebuild the index instead
+            // of declaring the disk's data lost.
             IndexError::Sync(why) if self.index.place().is_moved => why,
             IndexError::Sync(why) => {
                 self.gate
@@ -34,7 +36,8 @@ impl Store {
             // Stop writing: without a reliable index, the engine cannot tell which of a key's rows has the highest ballot.
             let why = format!("the index may be damaged ({why}); the next start rebuilds it");
             self.gate.close_until_restart(&why);
-            // Statistics take this lock, and must not wait for the disk.
+            // Release the lock before writing the marker file. `Engine::stats` takes this lock too, and must not wait for the
+            // disk.
             drop(doubt);
             let disk = Arc::clone(&self.disk);
             let note = move || {
@@ -72,8 +75,8 @@ impl Store {
         result.map_err(|error| self.doubt(error))
     }
 
-    /// Handles a failed write that touched no acknowledged data: a full disk or a transient error refuses only this change, and
-    /// anything else closes the disk.
+    /// Handles a failed write that touched no acknowledged data, and returns the error for the caller. If the disk is full or the
+    /// error is transient, only this write fails. After any other error, the disk accepts no more writes.
     pub fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
         if is_full(error) {
             EngineError::Full

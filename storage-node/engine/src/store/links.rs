@@ -1,4 +1,4 @@
-//! Finds the links that share a record.
+//! Finds the links that point at a given log record. A link is a chunk that shares the bytes of another chunk.
 
 use super::Store;
 use crate::index::chunks::ChunkEntry;
@@ -9,7 +9,8 @@ use ringfort_types::id::ChunkId;
 use std::ops::Bound;
 
 impl Store {
-    /// Returns the first live link after `after` that points into the same segment.
+    /// Returns the next live link (a chunk that shares another chunk's bytes) after `after`, among those that point into the same
+    /// segment as `after`.
     pub(crate) fn next_link(
         &self,
         mut after: LinkKey,
@@ -45,7 +46,7 @@ impl Store {
         })
     }
 
-    /// Returns the ids of the live links that point at the record at `target`.
+    /// Returns the ids of the live chunks that link to the record at `target` to share its bytes.
     pub(crate) fn links_to(&self, target: Position) -> Result<Vec<ChunkId>, EngineError> {
         let mut ids = Vec::new();
         let mut after = LinkKey::before(target);

@@ -37,8 +37,9 @@ impl Store {
         let mut from = from;
         while found.len() < limit && !is_empty_range(&from, &to) {
             let want = limit - found.len();
-            // Read memory and take the index snapshot under one lock, so that a checkpoint in between hides nothing. Changes in
-            // memory can mask index rows, so each round only goes as far as the changes it collected.
+            // Read the in-memory changes and take the index snapshot under one lock, so that no row is missed if a checkpoint
+            // moves it to the file. Only a limited number of changes is collected. A round must not go beyond the last of them,
+            // because an uncollected change could override a row of the file.
             let (changes, below, asked) = self.reading(|| {
                 let (changes, snapshot) = {
                     let state = self.state.read();
@@ -163,8 +164,9 @@ pub(crate) enum RowFilter {
     All(RowTable),
     /// Object rows that [may hold garbage](may_hold_garbage).
     Bare,
-    /// Object rows that may mention uploads: those listed as such, and all that have changed since the last checkpoint. While the
-    /// lists are incomplete, all object rows. The caller filters them, so that `limit` bounds the work.
+    /// Object rows that may mention multipart uploads: those on the index's list of such rows, and all that have changed since
+    /// the last checkpoint. While that list is being built, this selects all object rows. The caller does the exact filtering, so
+    /// that a scan's `limit` bounds the rows examined and not only the matches.
     MaybeUploads,
 }
 
@@ -193,7 +195,7 @@ pub(crate) fn chunk_changes_in(
         let range = table.chunks.range((from, Bound::Unbounded));
         changes.extend(range.take(limit).map(|(id, chunk)| (*id, chunk.clone())));
     }
-    // We have the first `limit` of each table, so we have the first `limit` of their union.
+    // `changes` holds the first `limit` entries of each in-memory table, so it includes the first `limit` entries of their union.
     changes.into_iter().take(limit).collect()
 }
 

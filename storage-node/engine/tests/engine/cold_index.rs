@@ -1,4 +1,4 @@
-//! Replays, checkpoints and compaction do not wait for a cold index one page at a time.
+//! Tests that log replay, checkpoints and compaction prefetch an uncached index, instead of waiting for one seek per page.
 
 use crate::support::*;
 use parking_lot::Mutex;
@@ -115,7 +115,7 @@ async fn no_thread_seeks_for_each_change() {
         let key = |number: u64| object(&format!("{number:05}{:0200}", 0));
         testing::write(&engine, (0..10 * CHANGES).map(|it| row(&key(it), 1, 0)));
         engine.checkpoint().await.unwrap();
-        // The first changes leave enough garbage for compaction.
+        // Write large bodies and then overwrite them with empty ones, so that compaction has garbage to reclaim.
         for (time, len) in [(2, 8_000), (3, 0)] {
             testing::write(
                 &engine,

@@ -197,8 +197,8 @@ fn a_full_disk_refuses_and_goes_on() {
     }
 }
 
-/// A start copies the last commit before a crash, but here the disk has room for only part of it, or none. Whether or not that
-/// start succeeds, no acknowledged row may be lost. The disk opens if it can create a segment at all.
+/// After a crash, recovery appends the last commit again, in case it was not synced. Here the disk has room for only part of that
+/// commit, or none. No acknowledged row may be lost, whether or not the disk opens. It opens if it can create a segment at all.
 #[test]
 fn a_start_without_room_loses_nothing() {
     let names = ["large", "tombstone", "small"];
@@ -327,7 +327,8 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     assert!(!engine.is_full());
 }
 
-/// If a full disk refused the row that ends a rewrite, only the replicas with room would hold the key's newest value.
+/// A rewrite changes how an object version is stored, and ends by updating the key's row. A full disk must accept that update.
+/// Otherwise only the replicas with free space would hold the key's newest value.
 #[test]
 fn a_very_full_disk_takes_the_end_of_a_rewrite() {
     let disk = SimulatedDisk::new(1);
@@ -415,8 +416,8 @@ fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
     }
 }
 
-/// A quarter of a full disk moves to new disks, evenly from all segments. Compaction must not stop as soon as the reserve is
-/// free.
+/// Deletes every fourth chunk of a full disk, as happens when data moves to newly added disks. Compaction must reclaim most of
+/// that space, and not stop as soon as the disk no longer counts as full.
 #[test]
 fn a_full_disk_that_loses_a_quarter_gets_it_all_back() {
     let disk = SimulatedDisk::new(1);

@@ -16,7 +16,8 @@ fn blocks_in_use(disk: &SimulatedDisk) -> Vec<u64> {
     used.map(|(number, _)| number * BLOCK_LEN as u64).collect()
 }
 
-/// redb has every page cached, so without a scrub it would notice the damage only after the next start.
+/// Damages the index file while redb has all its pages cached, so ordinary reads would notice nothing until a restart. A scrub
+/// must find the damage, and copying the index from the cache to a new file must repair it.
 #[test]
 fn rotten_blocks_of_the_index_are_copied_away_while_they_can_be_read() {
     let disk = SimulatedDisk::new(1);
@@ -54,7 +55,8 @@ fn a_rotten_header_of_the_index_is_found() {
     assert_eq!(now(engine.walk_index(None)).unwrap(), None);
 }
 
-/// A power loss during a checkpoint can only tear blocks that were free, so nothing reads them afterwards.
+/// A power loss during a checkpoint can only tear blocks that were free, so nothing reads them afterwards. A scrub must not
+/// report them as damage.
 #[test]
 fn blocks_that_a_power_loss_tore_are_no_rot() {
     let mut torn = 0;
@@ -83,7 +85,8 @@ fn blocks_that_a_power_loss_tore_are_no_rot() {
     assert!(torn > 5, "{torn}");
 }
 
-/// Writers wait for checkpoints, so a checkpoint must not wait for the copy to finish. The copy must still include its changes.
+/// Checkpoints must continue while the index is copied to a new file, because writers may be waiting for them. The new file must
+/// include the changes of those checkpoints.
 #[test]
 fn checkpoints_go_on_while_the_index_is_copied() {
     let disk = SimulatedDisk::new(1);
@@ -157,7 +160,8 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
         let renewed = with_turns(engine.renew_index(None), &mut disturb);
         // Let one checkpoint succeed, because eight failures in a row would close the disk.
         drop(now(engine.checkpoint()));
-        // Each failure may restart the walk, so stop the failures before its last attempt.
+        // Each failed checkpoint may force `walk_index` to start over, and it has a limited number of attempts. Stop injecting
+        // failures before the last one.
         let mut turns = 0;
         let walked = with_turns(engine.walk_index(None), || {
             turns += 1;

@@ -1,4 +1,5 @@
-//! An index on a device of its own, which may fail, fill up, go back in time or be mixed up.
+//! Tests of an index on a separate device. That device may fail, fill up, be rolled back to an older state, or hold another
+//! disk's index.
 
 use crate::reclaim::compact_all;
 use crate::support::*;
@@ -174,7 +175,7 @@ fn the_index_of_a_copy_is_rebuilt() {
 #[test]
 fn a_disk_that_is_behind_its_index_does_not_open() {
     let (engine, disk, ssd) = moved();
-    // This large row starts a new segment, so that the copy will lack only the end of a segment, not a whole file.
+    // This large row starts a new segment, so that the snapshot `earlier` will lack only the end of a segment, not a whole file.
     write(&engine, row(&object("first"), 20, 15_000)).unwrap();
     let earlier = disk.copy_of_synced();
     write(&engine, row(&object("later"), 20, 0)).unwrap();
@@ -188,7 +189,7 @@ fn a_disk_that_is_behind_its_index_does_not_open() {
 #[test]
 fn a_lost_index_hides_no_lost_segment() {
     let (engine, disk, _) = moved();
-    // These segments are newer than the inventory.
+    // Write more segments. The inventory file does not list them yet, but their loss must be noticed too.
     fill(&engine, 20);
     engine.quiet();
     drop(engine);

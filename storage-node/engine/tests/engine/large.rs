@@ -59,7 +59,8 @@ fn hundreds_of_segments_need_few_files() {
     check_rows(&engine);
 }
 
-/// The checkpoint already describes these segments. Opening each file would take a large spinning disk many minutes.
+/// A start must not open the segments that are older than the last checkpoint, because the index already describes them. Opening
+/// every file would take a large spinning disk many minutes.
 #[test]
 fn a_start_opens_no_segment_below_the_checkpoint() {
     let disk = SimulatedDisk::new(1);
@@ -79,7 +80,8 @@ fn a_start_opens_no_segment_below_the_checkpoint() {
     check_rows(&engine);
 }
 
-/// Writes wait for the promise horizon to be recorded, and on a full disk for compaction. So neither may queue behind reads.
+/// Clients' writes can be blocked by two operations: `record_horizon`, and compaction if the disk is full. So neither operation
+/// may queue behind slow reads.
 #[tokio::test(start_paused = true)]
 async fn what_writes_wait_for_does_not_stand_behind_reads() {
     let disk = SimulatedDisk::new(1);

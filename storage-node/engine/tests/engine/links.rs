@@ -1,4 +1,7 @@
-//! A link is a chunk like any other: it survives its source, counts at full size, and shares only what is known to be good.
+//! Tests of links: chunks that share the stored bytes of another chunk, their source.
+//!
+//! A link must stay readable after its source is deleted, and must be charged as much space as a full copy. The engine must
+//! refuse to link to bytes that it knows to be damaged.
 
 use crate::reclaim::compact_all;
 use crate::scrub::{scrub, whole_chunk};
@@ -45,7 +48,8 @@ fn roll(engine: &Engine) {
     }
 }
 
-/// Returns an engine with the source chunk in its first segment, and links 2 and 3 in its second. Both segments are closed.
+/// Returns an engine whose first segment holds chunk 1. Its second segment holds chunks 2 and 3, which are links to the bytes of
+/// chunk 1. The writer has moved on from both segments.
 fn linked(disk: &SimulatedDisk) -> Engine {
     let engine = new_engine(disk);
     write(&engine, source()).unwrap();
@@ -254,7 +258,8 @@ fn a_copy_of_the_index_has_the_links() {
     assert_holds(&engine, &[1, 2, 3]);
 }
 
-/// Moves, rebuilds and compaction write each link out as a whole chunk, so the disk must keep room for that.
+/// A link only shares another chunk's bytes, but needs its own copy once it is compacted or transferred to another disk. So a
+/// disk must accept no more links than it could store as full copies.
 #[test]
 fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     const BYTES: u64 = 100_000;

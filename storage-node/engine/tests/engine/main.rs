@@ -1,4 +1,5 @@
-//! The storage engine on a simulated disk (one seed, one run) and on a real folder.
+//! Integration tests of the storage engine. Most use a simulated disk, on which the same seed always gives the same run. Some use
+//! a real folder.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod cold_index;

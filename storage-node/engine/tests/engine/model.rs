@@ -1,8 +1,10 @@
-//! Compares random mutations with a simple model, while the power fails at any operation, even during recovery.
+//! Applies random mutations to both the engine and a simple model, and compares the two. The power may fail at any operation,
+//! even during recovery.
 //!
-//! Every acknowledged change survives. Any other change is wholly present or wholly absent, and stays as the next start finds it.
-//! The highest ballot wins, and a rebuilt index has the same contents. A link behaves like any other chunk, whatever happens to
-//! its source. When everything is deleted, all space returns.
+//! Every acknowledged change must survive. An unacknowledged change must be wholly present or wholly absent after the restart,
+//! and must then stay that way. Each key must hold the row with the highest ballot, also after a rebuild of the index. A chunk
+//! that links to another chunk's bytes must stay readable whatever happens to the other chunk. Deleting everything must free all
+//! space.
 
 use crate::index_folder::{INDEX, put_index};
 use crate::reclaim::compact_all;
@@ -66,7 +68,8 @@ enum Change {
     Row(RowKey, Ballot, usize),
     Drop(RowKey, Ballot),
     Chunk(u8, u64, usize),
-    /// A link: its id, the tag and length of its bytes, and the id of its source.
+    /// Stores a chunk as a link to another chunk's bytes. The fields are the new chunk's id, the tag that generates the bytes,
+    /// their length, and the other chunk's id.
     Link(u8, u64, usize, u8),
     DeleteChunk(u8),
     Floor(Ballot),
@@ -151,7 +154,7 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
     };
     match kind {
         0..5 => {
-            // Spread the ballots, because the protocol never gives two values the same ballot.
+            // Add random low bits so that ballots rarely collide. The real protocol never gives two values the same ballot.
             Change::Row(key, ballot(time * 64 + random.below(64)), len)
         }
         5 => {
@@ -169,7 +172,8 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
         6 | 7 => Change::Chunk(id, step * 100 + random.below(100), len * 3),
         8 | 9 | 12 => Change::DeleteChunk(id),
         13.. => {
-            // The source may be a link or the chunk itself. Changes that are queued before this one may replace or remove it.
+            // Pick any stored chunk as the link's source, even another link or the chunk `id` itself. Changes that are queued
+            // earlier may replace or remove that source before the link is written.
             let held = model.chunks.iter().flat_map(|(source, possible)| {
                 possible
                     .0
@@ -329,7 +333,7 @@ fn check_lists(engine: &Engine, held: &Held) {
     );
 }
 
-/// Asserts that the space accounting leaves room to write out every link as a whole chunk.
+/// Asserts that the space accounting leaves room to give every link (a chunk that shares another chunk's bytes) its own copy.
 fn check_space(engine: &Engine, disk: &SimulatedDisk, held: &Held) {
     let written = engine.bytes_from(ScrubCursor::default());
     let claimed = written + (disk.free_bytes().unwrap() - engine.free_bytes_now());
@@ -339,7 +343,8 @@ fn check_space(engine: &Engine, disk: &SimulatedDisk, held: &Held) {
     assert!(stats.live_bytes >= lengths.sum());
 }
 
-/// Asserts that the model allows what the engine holds, and then narrows the model to exactly that.
+/// Asserts that the engine's contents, `held`, are among the states that the model considers possible. Then makes them the
+/// model's only possible state.
 fn settle(model: &mut Model, held: &Held, seed: u64) {
     for (key, found) in &held.rows {
         let possible = model.rows.get_mut(key).unwrap();
@@ -507,7 +512,8 @@ fn run(seed: u64) -> (u64, usize, u64) {
     (step, segments, model.links)
 }
 
-/// Deletes every row and chunk. Little more than the removals remains, and a rebuild brings nothing back.
+/// Deletes every row and chunk. Asserts that the log then holds little more than the removal records, and that rebuilding the
+/// index brings nothing back.
 fn delete_all(disk: &SimulatedDisk, model: &mut Model, seed: u64) {
     let (engine, _) = open(disk, options());
     let rows = held(&engine, model).rows.into_iter();
@@ -657,7 +663,7 @@ impl Devices {
 }
 
 /// Converts or moves the index while either device fails. Between two starts, the index may be lost, or replaced by an older
-/// index, a clone's or another disk's. The disk must keep all its records and its identity.
+/// index, a clone's or another disk's. The disk must keep all its records and its right to vote.
 fn run_with_wrong_indexes(seed: u64) {
     let random = &mut Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let devices = Devices {
@@ -725,7 +731,9 @@ fn a_lost_stale_or_strange_index_loses_nothing() {
     for_each_seed(25, run_with_wrong_indexes);
 }
 
-/// Checks `RINGFORT_SEEDS` seeds, divided by `divisor`, or fresh ones for `RINGFORT_MINUTES`. `RINGFORT_SEED` sets the first.
+/// Calls `check` with consecutive seeds. Their number is `RINGFORT_SEEDS` (default 1,000) divided by `divisor`. If
+/// `RINGFORT_MINUTES` is set, it runs for that long instead, starting at a seed taken from the clock. `RINGFORT_SEED` overrides
+/// the first seed.
 fn for_each_seed(divisor: u64, mut check: impl FnMut(u64)) {
     let number = |name: &str| {
         std::env::var(name)

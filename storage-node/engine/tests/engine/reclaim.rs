@@ -91,7 +91,8 @@ fn small_records_are_copied_a_thousand_at_a_time() {
     assert_eq!(engine.stats().commits - before, 5);
 }
 
-/// A segment whose data is never deleted could stay forever. It must not keep the records of all later removals alive.
+/// A removal record must be kept while any older segment exists. So an old segment without garbage must eventually be compacted
+/// too, or removal records would pile up forever.
 #[test]
 fn removals_do_not_pile_up_beside_a_cold_segment() {
     let disk = SimulatedDisk::new(1);
@@ -161,9 +162,11 @@ fn a_moved_removal_removes_only_what_was_before_it() {
     );
 }
 
-/// After a crash, recovery copies the last commit's removals to a new segment, so the originals no longer count as live. Then a
-/// bit flips in the head of a row in the old segment, which hides the row from scans. Compaction must not attribute the row's
-/// live bytes to the removals, or it would delete the segment with the row in it.
+/// Compaction must not mistake an unreadable live row for removal records, which would let it delete the row's segment.
+///
+/// After a crash, recovery copies the last commit's removals to a new segment, so the originals no longer count as live. The test
+/// then damages the header of a row in the old segment, which hides the row from scans. Only the segment's count of live bytes
+/// still shows that the row is there.
 #[test]
 fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     let disk = SimulatedDisk::new(1);
@@ -226,7 +229,8 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     );
 }
 
-/// Unreadable bytes may have been a removal. Without that record, a rebuild would bring the removed row back.
+/// Damages the record that removed a row. Compaction must write that removal again before it deletes the damaged segment, or a
+/// rebuild of the index would bring the row back.
 #[test]
 fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     let disk = SimulatedDisk::new(1);
@@ -270,7 +274,8 @@ fn remove_in_the_next_segment(engine: &Engine, name: &str) {
     write(engine, row(&object("filler"), 1001, 12_000)).unwrap();
 }
 
-/// A segment's deletion may fail, or a power loss may undo it. The removals of its rows must be kept until it is durably gone.
+/// A segment's deletion may fail, or a power loss may undo it. Until the segment is durably gone, compaction must keep the later
+/// records that mark its rows as removed.
 #[test]
 fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     const PIECES: usize = 10;
@@ -418,8 +423,8 @@ fn a_long_chunk_starts_on_a_page_and_reads_back_after_a_rebuild_of_the_index() {
     assert!(read_chunk(&engine, chunk_id(1)).unwrap() == data);
 }
 
-/// Each record gets its own segment, as on a full disk. Such a segment is mostly padding, and compacting it would produce another
-/// like it.
+/// Each record gets its own segment, as on a full disk. Such a segment is mostly padding, but compaction must leave it alone,
+/// because copying the record would only produce another such segment.
 #[test]
 fn padding_is_not_compacted_for_ever() {
     let options = EngineOptions {
@@ -434,7 +439,8 @@ fn padding_is_not_compacted_for_ever() {
     assert_eq!(engine.stats().records, 20);
 }
 
-/// With tiny steps, each copy gets its own commit, and so has as much padding as its original.
+/// Compaction must come to an end on an idle disk. With tiny steps, each copied record gets its own commit, and so as much
+/// padding as before. That padding looks like garbage, but must not cause another round of copying.
 #[test]
 fn copies_are_not_copied_again_until_something_changes() {
     let engine = create(&SimulatedDisk::new(1), options());
@@ -444,8 +450,8 @@ fn copies_are_not_copied_again_until_something_changes() {
     assert!((0..200).any(|_| !now(engine.compact_once(1)).unwrap().has_more));
 }
 
-/// Fills `full_percent` of the space above twice the reserve, overwrites at random, and deletes everything. Returns the write
-/// amplification in tenths: 25 means 2.5 bytes logged for each byte overwritten.
+/// Fills `full_percent` of a disk's usable space (its capacity minus twice the reserve), overwrites at random, and deletes
+/// everything. Returns the write amplification in tenths: 25 means 2.5 bytes logged for each byte overwritten.
 fn cost_of_overwrites(full_percent: u64, overwrites: u64) -> u64 {
     const LEN: u16 = 32 << 10;
     let (disk, mut random) = (SimulatedDisk::new(1), Random::new(1));

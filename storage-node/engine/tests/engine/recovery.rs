@@ -72,7 +72,8 @@ fn a_start_waits_for_a_checkpoint_only_if_memory_runs_short() {
     }
 }
 
-/// The thread that writes checkpoints does not run yet, so a start that waited for one would never end.
+/// Recovery must write no checkpoint until it has recorded the damage that it found, even if the log is long enough to need one.
+/// Nor may it wait for a checkpoint: the checkpoint thread is not running yet, so the start would hang.
 #[test]
 fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
     let (disk, options) = long_log(55);
@@ -101,7 +102,7 @@ fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
     assert!(engine.partition(PartitionId(5)).is_lost());
     assert!(read_row(&engine, &object("a")).is_some());
 
-    // The partition stays lost across checkpoints and restarts, until the disk joins it again.
+    // This disk's replica of the partition stays marked as lost across checkpoints and restarts, until the disk joins it again.
     now(engine.checkpoint()).unwrap();
     drop(engine);
     let (engine, report) = open(&disk, options());
@@ -127,7 +128,7 @@ fn a_rotten_record_before_a_later_commit_is_rot_without_any_anchor() {
     assert_eq!(report.lost_chunks, [chunk_id(1)]);
     assert!(report.lost_partitions.is_empty());
     assert!(read_chunk(&engine, chunk_id(1)).is_none());
-    // A chunk that is fetched again is whole again.
+    // Writing the chunk again, as repair would, makes it readable.
     write(&engine, chunk(chunk_id(1), 20, 3000)).unwrap();
     assert_eq!(read_chunk(&engine, chunk_id(1)).unwrap(), pattern(20, 3000));
 }
@@ -186,8 +187,9 @@ fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     );
 }
 
-/// Each start begins a segment, and compaction deletes the empty ones. The anchor is then the only evidence of the synced
-/// position, so neither of its slots may point into a deleted segment.
+/// A disk must open even if its index is lost and one of the anchor file's two slots is damaged. Each start begins a segment, and
+/// compaction deletes the empty ones. Only the anchor file then says how far the log was synced, so neither slot may point into a
+/// deleted segment.
 #[test]
 fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     for slot in [0, 4096] {
@@ -209,7 +211,8 @@ fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     }
 }
 
-/// Compaction deletes the records with the highest sequence numbers, so a rebuild cannot take the next number from records alone.
+/// Sequence numbers must not go back after an index rebuild, even if compaction has deleted the records with the highest ones.
+/// Otherwise a new removal would look obsolete and be dropped, and the next rebuild would bring its row back.
 #[test]
 fn a_row_removed_after_a_rebuild_stays_removed() {
     let disk = SimulatedDisk::new(1);
@@ -226,7 +229,8 @@ fn a_row_removed_after_a_rebuild_stays_removed() {
     let rebuild = || Engine::rebuild_index(shared(&disk), options()).unwrap().0;
 
     let engine = create(&disk, options());
-    // The empty first segment would keep the removal alive, and with it the highest sequence number.
+    // Delete the empty first segment now. While it exists, compaction would keep the removal of "junk" below, and this test needs
+    // that record, which has the highest sequence number, to disappear.
     compact_all(&engine);
     for (name, len) in [("stay", 4000), ("gone", 100), ("junk", 8000)] {
         write(&engine, row(&object(name), 10, len)).unwrap();
@@ -265,7 +269,8 @@ fn without_its_first_segment() -> SimulatedDisk {
     disk
 }
 
-/// The disk must give up the identity under which it had joined, even though the record of that join was in the missing segment.
+/// A disk that has lost a row must stop voting in the row's partition. The loss is recorded against the epoch at which the disk
+/// joined that partition. This must work even if the record of that epoch was in the missing segment too.
 #[test]
 fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
     let disk = without_its_first_segment();
@@ -282,8 +287,9 @@ fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
     assert!(read_row(&engine, &object("k0")).is_some());
 }
 
-/// A rebuild cannot see from the remaining segments that one is missing, because compaction leaves gaps too. The missing segment
-/// may have held removals for any partition, so removed data could come back anywhere.
+/// If a segment is missing when the index is rebuilt, the disk must stop voting in all partitions. The segment may have held
+/// removal records for any of them, so deleted data could come back anywhere. The remaining segments do not reveal the loss,
+/// because compaction leaves gaps in their numbers too.
 #[test]
 fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     let disk = without_its_first_segment();
@@ -324,8 +330,8 @@ fn a_missing_segment_is_named_by_the_index() {
     assert_eq!(now(engine.body(&kept)).unwrap(), pattern(33, 6000));
 }
 
-/// The checksums that replicas compare must cover only the remaining chunks. Otherwise this replica would differ from the others
-/// forever, and the next scrub would find the index wrong and close the disk.
+/// When a segment is missing, its chunks must be taken out of the checksums that replicas compare. Otherwise this replica would
+/// differ from the others forever, and the next scrub would find the index wrong and close the disk.
 #[test]
 fn the_chunks_of_a_missing_segment_are_in_no_sum() {
     let disk = SimulatedDisk::new(1);
@@ -407,7 +413,7 @@ fn a_body_that_rots_later_is_not_served() {
 
     let (name, at) = find(&disk, &pattern(20, 150_000)).remove(0);
     assert!(disk.flip_bit(&name, at + 70_000, 1));
-    // Only the second frame is rotten: the others are served.
+    // Each 64 KiB frame of a chunk has its own checksum. Only the second frame is damaged, so the others can still be read.
     assert!(is_lost(now(engine.chunk(chunk_id(1), 65_000..66_000))));
     let good = now(engine.chunk(chunk_id(1), 131_072..140_000))
         .unwrap()
@@ -427,8 +433,8 @@ fn a_body_that_rots_later_is_not_served() {
     assert!(is_lost(now(engine.chunk(chunk_id(1), 0..10))));
 }
 
-/// A stopped disk with gaps between its segments. The oldest one still holds a row and a chunk that were removed, and a row
-/// that was removed and written again with a lower ballot.
+/// Returns a stopped disk on which compaction has left gaps in the segment numbers. Its oldest segment still holds three obsolete
+/// records: a removed row, a removed chunk, and a row whose key was removed and then written again with a lower ballot.
 fn compacted() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -498,7 +504,8 @@ fn check_compacted(disk: &SimulatedDisk, case: &str) {
     }
 }
 
-/// The gaps that compaction left above the checkpoint of an unfinished rebuild are not missing segments.
+/// An index rebuild that is interrupted leaves a checkpoint in the middle of the log. Compaction had deleted some of the segments
+/// after that point, and the next start must not report those as missing.
 #[test]
 fn a_power_loss_at_any_step_of_a_rebuild_costs_nothing() {
     let original = compacted();

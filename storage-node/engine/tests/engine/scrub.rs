@@ -1,4 +1,5 @@
-//! A scrub finds and identifies any flipped bit in a live record. Once the record is rewritten, the damage is gone for good.
+//! Tests of the scrub, which reads the whole disk back. It must find any flipped bit in a live record, and say what the record
+//! held. Once the record is rewritten, no later check may find damage.
 use crate::support::*;
 use bytes::Bytes;
 use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
@@ -9,7 +10,7 @@ use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 
-/// What a whole pass found.
+/// What one complete scrub of a disk found.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     records: u64,
@@ -47,7 +48,7 @@ impl Found {
     }
 }
 
-/// Reads everything back, in pieces of this size.
+/// Scrubs the whole log, reading about `piece_bytes` in each step.
 fn scrub_in(engine: &Engine, piece_bytes: u64) -> Found {
     let mut found = Found::default();
     let until = engine.newest_segment();
@@ -100,8 +101,8 @@ pub(crate) fn whole_chunk(id: ChunkId, tag: u64, len: usize) -> Mutation {
     }
 }
 
-/// Creates an engine with rows with and without bodies, superseded rows, parts, chunks of one or two frames, and facts. Also
-/// returns the latest mutation of each.
+/// Creates an engine that holds a mix of records: rows with and without bodies, overwritten rows, upload parts, chunks of one or
+/// two checksum frames, and metadata values. Also returns the latest mutation for each item.
 pub(crate) fn filled(disk: &SimulatedDisk) -> (Engine, BTreeMap<u64, Mutation>) {
     let engine = create(disk, options());
     let mut written = BTreeMap::new();
@@ -256,7 +257,8 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
         }
 
         let names = segments(&disk);
-        // Sometimes aim at the end of the log, where the few facts are.
+        // Sometimes damage the end of the log, because the few metadata records (`Entry::Fact`) are there and would rarely be hit
+        // otherwise.
         let is_near_end = round % 5 == 1;
         let at = match is_near_end {
             true => names.len() - 1,
@@ -278,7 +280,7 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
         kinds[1] += found.chunks().len() as u64;
         kinds[2] += found.facts() as u64;
         kinds[3] += found.places;
-        // No wrong byte is ever read, mended or not.
+        // Even before the repair, a read must either return the correct bytes or fail.
         for mutation in written.values() {
             if let Mutation::Chunk { id, data, .. } = mutation {
                 match now(engine.chunk(*id, 0..u32::MAX)) {
@@ -319,7 +321,8 @@ fn any_one_bit_is_found_named_and_mended_for_good() {
     assert!(kinds.iter().all(|count| *count > 2), "{kinds:?}");
 }
 
-/// The fields of a record are gone, so only the index knows what it was.
+/// Damages the key in a record's header, so the record no longer says which row it holds. The scrub must identify the row through
+/// the index.
 #[test]
 fn a_record_without_a_readable_head_is_named_by_the_index() {
     let disk = SimulatedDisk::new(1);
@@ -347,9 +350,9 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     check_whole(&engine, &written);
 }
 
-/// A deleted object's old value lies in a cold segment, and only one removal record keeps a rebuild from bringing it back. If
-/// that record rotted and its segment were simply deleted, the next rebuild would restore the value, and repair would copy it to
-/// all other replicas.
+/// A deleted object's old value lies in a segment that is never compacted, and only one removal record keeps a rebuild from
+/// bringing it back. If that record rotted and its segment were simply deleted, the next rebuild would restore the value, and
+/// repair would copy it to all other replicas.
 #[test]
 fn a_removal_that_rots_still_removes() {
     let disk = SimulatedDisk::new(1);

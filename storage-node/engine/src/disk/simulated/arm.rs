@@ -1,5 +1,5 @@
-//! Models the time that reads spend seeking on a simulated spinning disk. The simulation that drives the engine times commits
-//! itself.
+//! Models the time that reads spend seeking on a simulated spinning disk. Writes are not modelled here: the simulation that
+//! drives the engine decides how long each commit takes.
 
 use super::{Inode, SimulatedDisk};
 use std::collections::VecDeque;

@@ -276,7 +276,8 @@ impl DiskFile for SimulatedFile {
             world.check_room(len.saturating_sub(now))?;
             world.change(Some(inode), |it| super::resize(&mut it.current, len));
             let content = content(world, inode)?;
-            // Bytes that are truncated and then regrown read as zeros, even after the next sync.
+            // Mark the truncated blocks as dirty. If the file grows again, the next sync must store zeros there instead of
+            // keeping the old bytes.
             if len < now {
                 content
                     .dirty

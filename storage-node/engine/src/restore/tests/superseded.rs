@@ -1,5 +1,8 @@
-//! A scrub repairs a rotten chunk by writing it again, but the rotten record stays in the log. Every later backup contains that
-//! record, and must still return to its pin. Damage in a record that is still needed must be refused.
+//! Tests restoring backups that contain damaged records.
+//!
+//! A scrub repairs a damaged chunk by writing it again, but the damaged record stays in the log, and so in every later backup.
+//! Such a backup must still restore to the moment at which it was pinned. If the damaged record is still needed, the restore must
+//! be refused.
 
 use super::*;
 use crate::Mutation;
@@ -19,7 +22,7 @@ enum Step {
     /// Removes the row, which has this ballot.
     DropRow(u64),
     Chunk(u8),
-    /// Stores the first chunk as a link to the second.
+    /// `Link(a, b)` stores chunk `a` as a link that shares the bytes of chunk `b`.
     Link(u8, u8),
     Delete(u8),
     /// Marks the newest record: its payload will be damaged in the backup.
@@ -33,7 +36,8 @@ enum Step {
     Compact(u64),
     /// Compacts this segment but keeps its file, as if the pin had come just before the deletion.
     CopyForward(u64),
-    /// Pins the disk. A history without this step is pinned at its end.
+    /// Pins the disk's segments, which fixes the moment that the backup captures. Without this step, the disk is pinned after the
+    /// last step.
     Pin,
 }
 

@@ -140,7 +140,7 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
         Mutation::Joined { partition, epoch } => fact(FactKey::Joined(partition), number(epoch.0)),
         Mutation::Synced { partition, epoch } => fact(FactKey::Synced(partition), number(epoch.0)),
         Mutation::Lost { partition, joined } => {
-            // Plus one, so that join epoch 0 can be marked as lost too.
+            // Store the epoch plus one, because a stored zero means that nothing was lost, and 0 is a valid epoch.
             fact(FactKey::Lost(partition), number(joined.0.saturating_add(1)))
         }
         Mutation::Generation { bucket, generation } => {

@@ -7,12 +7,13 @@ use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_wire::message::LinkObstacle;
 
-/// Admits the links of one commit.
+/// Decides which new links (chunks that share another chunk's bytes) one commit may store.
 #[derive(Debug)]
 pub(super) struct LinkAdmission {
     /// The segment that is being compacted.
     compacting: Option<u64>,
-    /// The total size of the links admitted to this commit. The disk's free space reflects them only after the commit is applied.
+    /// The space that the links in this commit would need if each had its own copy of the shared bytes. It is tracked here
+    /// because the disk's free space accounts for them only after the commit is applied.
     claimed_bytes: u64,
 }
 
@@ -24,7 +25,8 @@ impl LinkAdmission {
         }
     }
 
-    /// Points a new link at the bytes of its source, or refuses it.
+    /// Checks that the new chunk in `item` may share the bytes of its source chunk, and fills in the location of those bytes.
+    /// Returns an error if it may not.
     pub(super) fn admit(
         &mut self,
         store: &Store,
@@ -44,7 +46,8 @@ impl LinkAdmission {
             return Err(missing());
         };
 
-        // The index shows only earlier commits, which are durable. So a crash cannot keep the link and lose its target.
+        // Look the source chunk up in the index, which holds only durable records. So a crash cannot keep the new link and lose
+        // the bytes that it points at.
         let source = store.chunk(source)?.ok_or_else(missing)?;
         let has_digest = source.described.is_some_and(|(held, _)| held == *digest);
         if source.partition != *partition || !has_digest {
@@ -54,8 +57,9 @@ impl LinkAdmission {
             return Err(EngineError::NotLinked(obstacle));
         }
 
-        // Links may not use any of the reserve. Unlike chunks, they take almost no room in the queue, so nothing else limits how
-        // much space they claim at once.
+        // A link is charged the full size of the bytes that it shares, and may not use any of the disk's reserved free space. For
+        // ordinary chunks, the size of the write queue limits how much space is claimed at once. Links take almost no room in the
+        // queue, so they need this stricter check.
         let len = source.location.record_len();
         if store.unclaimed_bytes() < self.claimed_bytes + len.max(store.options.reserve_bytes) {
             return Err(EngineError::Full);
@@ -88,7 +92,8 @@ mod tests {
 
     const COPY: ChunkId = ChunkId([9; 16]);
 
-    /// If compaction began in between, it would not find the link in the index, and would delete the link's target.
+    /// A link is a chunk that shares another chunk's bytes. If compaction began after the writer had accepted a link but before
+    /// the link was in the index, compaction would overlook it and delete the shared bytes.
     #[test]
     fn compaction_cannot_begin_between_the_admission_of_a_link_and_its_entry_in_the_index() {
         let engine = create(&SimulatedDisk::new(1));
@@ -108,7 +113,8 @@ mod tests {
         assert!(!could_begin);
     }
 
-    /// Compaction may replace a link with a whole chunk, and a scrub may rewrite the link's record later in the same commit.
+    /// One commit can hold two records for a chunk that links to another chunk's bytes: a full copy from compaction, followed by
+    /// the link as a scrub has rewritten it. The index must keep the full copy, even though the link comes later.
     #[test]
     fn a_whole_chunk_beats_its_link_in_either_order() {
         let engine = create(&SimulatedDisk::new(1));

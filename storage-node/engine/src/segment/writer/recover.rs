@@ -1,4 +1,5 @@
-//! Re-appends what recovery found, before the disk accepts any other write.
+//! The writer's part of crash recovery: appends the log's possibly unsynced last records again, before the disk accepts any other
+//! write.
 
 use super::Writer;
 use crate::queue::{QueuedRecord, RecordSource};
@@ -20,7 +21,8 @@ impl Writer {
             }
         });
         self.lowest_recovered = recovered.min();
-        // Records that were applied in place have already used their sequence numbers.
+        // On a full disk, recovery adds records to the index without passing them through this writer. Skip the sequence numbers
+        // that those records use.
         let applied = self.store.state.read().next_sequence;
         self.next_sequence = self.next_sequence.max(applied);
         let needed = items.map(|item| self.item_len(item) + COMMIT_ALIGN).sum();

@@ -74,7 +74,8 @@ impl Writer {
                 let why = format!("cannot create a segment: {error}");
                 store.gate.close_until_restart(&why)
             }
-            // The first attempt could not remove its file. Keep the disk open: the next call removes it.
+            // The first attempt failed and left its file behind. Fail only this write instead of closing the disk for writes,
+            // because the next call removes the file.
             io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
             _ => store.refuse("create a segment", &error),
         })?;
@@ -83,7 +84,8 @@ impl Writer {
 
         if let Some(old) = self.segment.clone() {
             self.close_segment(&old).inspect_err(|_| {
-                // The new file is still empty, and must not be used unless the previous segment is closed.
+                // The old segment could not be closed with an end marker, so the new one must not be used. Remove its file, which
+                // holds no records yet.
                 drop(self.store.disk.remove(&segment_name(number)));
             })?;
         }
