@@ -52,7 +52,7 @@ pub struct Move {
     pub to: DiskId,
 }
 
-/// A disk that may hold partitions, with its place in the tree of failure domains.
+/// A disk that may be given partitions, with its node, zone and weight.
 struct Candidate {
     /// Index into the layout's disks.
     disk: u16,
@@ -62,14 +62,15 @@ struct Candidate {
     weight: u64,
 }
 
-/// The maximum number of copies of one partition per zone and per node. A disk never holds more than one.
+/// The maximum number of replicas (or erasure-coded fragments) of one partition per zone and per node. A disk never holds more
+/// than one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Caps {
     pub(crate) zone: usize,
     pub(crate) node: usize,
 }
 
-/// Returns the disks that may hold a section's partitions, and the limits on copies per zone and per node.
+/// Returns the disks that may hold the partitions of `section`, and how many members of one partition a zone or a node may have.
 fn constraints(section: &Section<'_>) -> (Vec<Candidate>, Caps) {
     let mut candidates = weighted(&section.layout);
     let replicas = usize::from(section.layout.replicas).min(candidates.len());
@@ -86,7 +87,7 @@ fn weighted(tables: &Layout) -> Vec<Candidate> {
     })
 }
 
-/// The disks with a weight, sorted by zone, node and id.
+/// Returns the disks whose `weight` is above zero, sorted by zone, node and id.
 fn candidates(
     nodes: &[NodeEntry],
     disks: &[DiskEntry],
@@ -118,7 +119,7 @@ fn candidates(
     all
 }
 
-/// Splits a sorted run into its groups of equal key.
+/// Splits `candidates` into runs of neighbours that have the same `key`, for example one run per zone.
 fn groups<K: PartialEq>(
     candidates: &[Candidate],
     key: impl Fn(&Candidate) -> K,
@@ -127,7 +128,8 @@ fn groups<K: PartialEq>(
 }
 
 impl Caps {
-    /// Returns the lowest limits under which the candidates can still hold `replicas` copies of a partition.
+    /// Returns the lowest limits per node and per zone that leave room for `replicas` replicas of a partition on `candidates`.
+    /// Lower limits spread the replicas further apart.
     fn of(candidates: &[Candidate], replicas: usize) -> Self {
         let fits = |caps: Self| caps.room(candidates) >= replicas;
         let any_zone = replicas;
@@ -145,8 +147,8 @@ impl Caps {
         Self { zone, node }
     }
 
-    /// Returns the lowest workable limits for the disks that satisfy `takes_part`, or `None` if there are fewer such disks than
-    /// replicas.
+    /// Like `Caps::of`, for the disks of `layout` that have a weight and satisfy `takes_part`. Returns `None` if there are fewer
+    /// such disks than a partition has replicas.
     pub(crate) fn among(
         layout: &Layout,
         takes_part: impl Fn(&DiskEntry, &NodeEntry) -> bool,
@@ -180,7 +182,8 @@ impl Caps {
     }
 }
 
-/// Whether `disk` may join a row, replacing the member at `slot` or in addition to all members.
+/// Whether `disk` can join the disks in `row` without appearing twice or exceeding `caps`. It would replace `row[slot]`, or be
+/// added if `slot` is `None`.
 fn fits(
     row: &[usize],
     slot: Option<usize>,

@@ -1,4 +1,4 @@
-//! Tests of the assignment: domains, capacities, balance, staying put.
+//! Tests that partitions are spread over failure domains, balanced by disk capacity, and not moved without need.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
@@ -78,7 +78,7 @@ fn loads(layout: &Layout) -> BTreeMap<DiskId, usize> {
     loads
 }
 
-/// The fewest distinct nodes, and zones, that any row has.
+/// Returns the smallest number of nodes, and of zones, that any partition spans.
 fn spread(layout: &Layout) -> (usize, usize) {
     let distinct = |row: &Row| {
         let members = members(layout, row);
@@ -93,7 +93,7 @@ fn spread(layout: &Layout) -> (usize, usize) {
     )
 }
 
-/// Checks that every row changed in an allowed way, and that its quorums before and after share a replica.
+/// Checks that every partition's membership changed in an allowed way, and that its quorums before and after share a replica.
 fn check_step(before: &Layout, after: &Layout) {
     assert_eq!(after.check(), Ok(()));
     assert_eq!(after.version, before.version + 1);
@@ -183,7 +183,8 @@ fn disks_too_small_for_a_share_do_not_pass_a_partition_to_and_fro() {
     assert_eq!(last.rows[0].wanted()[0].disk, 5);
 }
 
-/// Lines of `testdata/assignment.txt`: `replicas | nodes | least nodes a row | least zones a row | loads by disk`.
+/// Checks each case in `testdata/assignment.txt`. The columns are the number of replicas, the nodes, the fewest nodes that a
+/// partition spans, the fewest zones that it spans, and the number of partitions on each disk.
 #[test]
 fn a_first_layout_meets_its_table() {
     for line in include_str!("testdata/assignment.txt").lines() {
@@ -265,7 +266,7 @@ fn a_fourth_node_takes_its_quarter_and_nothing_else_moves() {
             .iter()
             .all(|step| step.to == newcomer && step.from.is_some())
     );
-    // A moving row is `Joint` in the new epoch. Members that stay keep their join epoch.
+    // A moving partition gets the new layout version as its epoch. Members that stay keep their `joined` epoch.
     for (old_row, row) in layout.rows.iter().zip(&joint.rows) {
         match &row.members {
             Members::Stable(_) => assert_eq!(row, old_row),
@@ -277,7 +278,7 @@ fn a_fourth_node_takes_its_quarter_and_nothing_else_moves() {
             }
         }
     }
-    // Rows that are moving are left alone until they are stable again.
+    // A partition gets no further move until its current one has finished.
     assert!(advance(&joint, &ALL).is_none());
     let (last, more) = carry_out(&joint, &ALL);
     assert!(more.is_empty());
@@ -505,7 +506,7 @@ fn the_number_of_replicas_grows_and_shrinks() {
     for (replicas, made) in [(3_u8, 240), (5, 240), (3, 0), (1, 0), (5, 480)] {
         layout.replicas = replicas;
         let (next, moves) = carry_out(&layout, &ALL);
-        // The members that stay are chosen row by row, so a few extra moves may be needed for balance.
+        // Each partition chooses on its own which members to keep, so balancing may need a few extra moves afterwards.
         assert!((made..made + 6).contains(&moves.len()), "{replicas}");
         for row in &next.rows {
             assert_eq!(row.wanted().len(), usize::from(replicas));
@@ -554,7 +555,7 @@ fn a_zone_that_is_changed_is_kept_to() {
 /// If the failure domains forbid a direct move between two disks, balancing uses a chain of moves through a third.
 #[test]
 fn a_chain_of_moves_goes_around_the_failure_domains() {
-    // With three copies in two zones, each row has two in one zone and one in the other. Then the zones swap weights.
+    // With three replicas in two zones, each partition has two in one zone and one in the other. Then the zones swap weights.
     let mut layout = first(3, "a:4 a:4 b:1 b:1", 300);
     for (disk, weight) in [(100, 1), (200, 1), (300, 4), (400, 4)] {
         set_weight(&mut layout, disk, weight);
@@ -587,11 +588,12 @@ fn the_largest_layout_is_computed_and_grows() {
         .map(|disk| loads[&DiskId::from_u128(disk)])
         .sum();
     assert!(least <= moves.len() && moves.len() <= least + least / 10);
-    // The last 2 % would need chains of moves.
+    // The new node's exact share is 1/305 of all replicas. Allow a little less, because balancing does not use indirect moves to
+    // close a gap of up to 2 %.
     assert!(layout.rows.len() * 3 / 308 < least, "{least}");
 }
 
-/// One change of the tables, drawn by the property test.
+/// A random event that the property test applies to the cluster.
 #[derive(Clone, Debug)]
 enum Change {
     Weight(usize, u64),
@@ -629,7 +631,7 @@ fn change() -> impl proptest::strategy::Strategy<Value = Change> {
     ]
 }
 
-/// Applies one change, and every step with its checks.
+/// Applies `change` to `layout`, and checks every step of the moves that it makes.
 fn make(layout: &mut Layout, lost: &mut Vec<(PartitionId, Replica)>, change: &Change) {
     let (nodes, disks) = (layout.nodes.len(), layout.disks.len());
     match change {
@@ -750,7 +752,8 @@ proptest::proptest! {
                 let replica = Replica { disk: disk.id, joined: member.joined };
                 disk.standing == DiskStanding::Out || lost.contains(&(partition, replica))
             }).count();
-            // A majority was lost: nothing but `unsafe-recover` helps. (`Joint` counts by its old set.)
+            // Skip partitions that have lost their majority, because only `unsafe-recover` can repair them. A partition that is
+            // still moving at this point has lost the majority of its old members.
             if gone * 2 >= row.wanted().len() || row.is_joint() {
                 continue;
             }

@@ -5,12 +5,12 @@ use crate::id::Incarnation;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// One attempt's place in the order of proposals. Unique: no two attempts share one.
+/// A Paxos ballot: the number that orders the attempts to write a register. No two attempts have the same ballot.
 ///
-/// Orders by time, then by incarnation. [`Ballot::ZERO`] is the ballot of the empty register.
+/// Orders by time, then by the proposing process's `incarnation`. [`Ballot::ZERO`] is the ballot of the empty register.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Ballot {
-    /// Hybrid time at which the attempt began.
+    /// When the attempt began, by the proposer's hybrid logical clock.
     pub time: Timestamp,
     /// Identifies this run of the proposing process.
     pub incarnation: Incarnation,
@@ -32,8 +32,8 @@ impl Ballot {
     /// Returns a ballot just above `past`, even if `past` is far ahead of all clocks. A proposer uses this when replicas require
     /// it to exceed `past`.
     ///
-    /// Ballots that were promised or accepted under a fast clock remain after the clock is corrected. Stepping just above them
-    /// keeps the register writable. No clock issues the new ballot, so `random` makes it unique.
+    /// If a clock once ran fast, replicas keep its ballots even after it is corrected, and refuse all lower ones. A ballot just
+    /// above theirs keeps the register writable. Its time does not come from a clock and may repeat, so `random` makes it unique.
     #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];
@@ -58,7 +58,7 @@ impl Ballot {
         *self == Self::ZERO
     }
 
-    /// The greatest ballot with this timestamp: everything at that time or before compares at or below it.
+    /// Returns the greatest possible ballot with this timestamp.
     #[must_use]
     pub const fn last_at(time: Timestamp) -> Self {
         Self {

@@ -2,7 +2,8 @@
 //!
 //! Clocks are sometimes wrong, by seconds or by days, and replicas keep the ballots that they promised or accepted under a fast
 //! clock. Two rules keep those ballots from blocking writes once the clock is corrected:
-//! 1. timestamps far ahead of the wall clock fall back to it, with a new incarnation, as soon as replicas refuse them;
+//! 1. if replicas refuse a ballot as too far in the future, the hybrid clock is reset to the wall clock. Timestamps may then
+//!    repeat, so the process takes a new random id (its incarnation);
 //! 2. if a majority requires a ballot far ahead of the clock, the next attempt goes just above that ballot. This affects only
 //!    that register; the clock does not move.
 //!
@@ -97,8 +98,8 @@ impl Ballots {
             return Ballot::ZERO;
         }
 
-        // Go far ahead of the clock only if a majority requires it. A single replica with such a ballot is left out, and a later
-        // repair round goes above its ballot.
+        // Follow only the ballot that a majority requires. If a single replica requires one far in the future, the write goes
+        // ahead without that replica, and a later repair uses a ballot high enough for it.
         let asked = failed.asked.unwrap_or(Ballot::ZERO);
         if asked.time <= reach {
             self.clock.observe(asked.time);
@@ -166,7 +167,7 @@ mod tests {
         let mut ballots = ballots();
         let before = fresh(&mut ballots, Ballot::ZERO);
         let ahead = ballots.fresh(NOW_MS + DAY_MS, Ballot::ZERO, || [7; 10]);
-        // The process's own ballot is the highest that it has heard of. No replica requires a higher one.
+        // The attempt failed because our own ballot was a day ahead. The replicas only require a ballot above the present time.
         let past = learn(
             &mut ballots,
             NOW_MS + DAY_MS,

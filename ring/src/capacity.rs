@@ -42,7 +42,8 @@ pub fn of(layout: &Layout) -> Vec<Capacity> {
     with_members(layout, |_, _| MemberState::Complete)
 }
 
-/// Returns the capacity of each section, given the state of each member. The tolerance is a lower bound for every chunk and row.
+/// Returns the capacity and fault tolerance of each section (the standard partitions, each storage class and each pool), given
+/// the state of each member. Every chunk and key in a section survives at least the reported failures.
 #[must_use]
 pub fn with_members(
     layout: &Layout,
@@ -106,8 +107,8 @@ fn of_contents(
         return certain;
     }
 
-    // Unverified members may have missed writes. With them, rely only on the `failures` that every write had to survive, less one
-    // for each member that is down or lacks data.
+    // We do not know which writes the unverified members have. But every acknowledged write was stored so as to survive
+    // `failures` failures. Start from that guarantee, and subtract one for each member that is down or known to lack data.
     let likely = at_least(members, MemberState::Unverified, &state);
     let vouched = Tolerance::of(layout, members, needed)
         .min(Tolerance::of_each(failures))
@@ -124,14 +125,16 @@ fn at_least(
     good.copied().collect()
 }
 
-/// Returns how many bytes of objects a section holds when the first of its disks reaches the limit that `limit_of` gives.
+/// Returns how many bytes of objects fit into `section` before one of its disks is full. `limit_of` gives the bytes available on
+/// each disk.
 fn fitting_bytes(section: &Section<'_>, limit_of: impl Fn(&DiskEntry) -> Option<u64>) -> u64 {
     let layout = &section.layout;
     let mut held = vec![0_u128; layout.disks.len()];
     for member in layout.rows.iter().flat_map(Row::wanted) {
         held[usize::from(member.disk)] += 1;
     }
-    // Each member holds one of this many equal parts of the objects.
+    // Each member of a partition stores `1 / parts` of the objects' bytes: a whole partition, or one k-th of an erasure-coded
+    // one.
     let parts = (layout.rows.len() * section.coding.map_or(1, |it| it.code.k())) as u128;
     let disks = layout.disks.iter().zip(held);
     let weighted = disks.filter(|(disk, _)| layout.weight_bytes(disk) > 0);

@@ -1,7 +1,8 @@
-//! A change of the layout's tables, as an operator or a conductor asks for it.
+//! Changes to the layout's nodes, disks and settings, requested by an operator or by the node that drives repairs.
 //!
-//! A change states the goal; [`crate::assign::advance()`] then moves the rows. It is applied to one version and makes the next, or
-//! is refused with a sentence that says what to do. It is sent as postcard: append variants, never reorder or remove them.
+//! A change only states the goal, such as a disk's new weight. [`crate::assign::advance()`] then moves the partitions. Applying a
+//! change yields the next layout version, or an error that tells the operator what to do. Changes are sent in postcard encoding,
+//! so only append variants: never reorder or remove them.
 
 use crate::assign;
 use crate::class::{self, ClassName, ClassRule};
@@ -14,10 +15,11 @@ use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A change. [`Change::Apply`] groups several, but cannot contain another `Apply`, which limits the nesting of network input.
+/// A change to the layout. [`Change::Apply`] groups several changes, but this type keeps it from containing another `Apply`, so
+/// that input from the network cannot nest deeply.
 pub type LayoutChange = Change<Change<Never>>;
 
-/// A change; `Inner` is what [`Change::Apply`] holds. See [`LayoutChange`].
+/// A change to the layout. `Inner` is the type of the changes that [`Change::Apply`] groups. See [`LayoutChange`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change<Inner> {
     /// Sets a disk's weight. Disks get partitions in proportion to their weights, so 0 drains the disk.
@@ -49,26 +51,26 @@ pub enum Change<Inner> {
         /// Which disk.
         disk: DiskId,
     },
-    /// Removes a node that holds nothing from the tables.
+    /// Removes a node that holds no partitions.
     RemoveNode {
         /// Which node.
         node: NodeId,
     },
-    /// Removes a disk that holds nothing from the tables.
+    /// Removes a disk that holds no partitions.
     RemoveDisk {
         /// Which disk.
         disk: DiskId,
     },
     /// Sets the number of replicas of a partition: 1, 3 or 5.
     SetReplicas(u8),
-    /// Stops starting moves that only balance.
+    /// Pauses rebalancing, so that only repairs start new moves.
     Pause,
-    /// Resumes the moves that only balance.
+    /// Resumes rebalancing.
     Resume,
     /// Reverts all moves except repairs, puts back the weights from before their last change, and pauses balancing.
     Abort,
-    /// Starts to change the control set, the nodes that decide the layout. A later version clears `control_before`, once a
-    /// majority of the new set has what the old set decided.
+    /// Starts to replace the control set, the nodes that vote on layout changes. The old set stays in `Layout::control_before`,
+    /// and keeps voting, until a majority of the new set has caught up.
     SetControl {
         /// 1, 3 or 5 nodes.
         nodes: Vec<NodeId>,
@@ -84,7 +86,7 @@ pub enum Change<Inner> {
         /// The class's replicas and zones.
         rule: ClassRule,
     },
-    /// Revokes the certificate of a gateway, or of a node that is no longer in the tables.
+    /// Revokes the certificate of a gateway, or of a node that has been removed from the layout.
     Revoke(NodeId),
     /// The erasure code for a storage class's new chunks.
     SetCode {
@@ -110,25 +112,28 @@ pub enum Drained {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Never {}
 
-/// The error from [`apply`] if a change is already in place. Other releases compare this text, so it never changes.
+/// The error from [`apply`] if a change is already in place. Never change this text: other software releases recognise the error
+/// by it.
 pub const UNCHANGED: &str = "the layout is so already: nothing was changed";
 
 /// The error for a change that this release cannot decode.
 pub const UNSUPPORTED: &str = "this release does not support this change";
-/// The first release's wording of [`UNSUPPORTED`].
+/// The text that Ringfort's first release sends instead of [`UNSUPPORTED`].
 const UNSUPPORTED_FIRST: &str = "this release does not know such a change";
 
-/// Whether a refusal means that a process of a newer release may carry the change out.
+/// Whether the error text `refusal` says that its sender does not know the change, so that a process with newer software might
+/// accept it.
 #[must_use]
 pub fn is_for_newer_releases(refusal: &str) -> bool {
     [UNSUPPORTED, UNSUPPORTED_FIRST].contains(&refusal)
 }
 
-/// An operation on a layout's tables.
+/// A change that can be applied to a layout.
 trait Step {
     fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
 
-    /// Whether the change is refused if it leaves too few disks. Changes that only record a fact, such as a lost disk, are not.
+    /// Whether the change must be refused if it leaves too few disks for the replicas. This is false for changes that only record
+    /// what has already happened, such as the loss of a disk.
     fn needs_room(&self) -> bool;
 
     /// Whether the change puts back the previous weights.
@@ -144,7 +149,7 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
     change.level()
 }
 
-/// The successor of `layout` with the change applied.
+/// Returns the next version of `layout`, with `change` applied.
 ///
 /// # Errors
 /// A message for the operator if the change names something unknown, leaves too few disks, changes nothing, or makes the layout
@@ -161,7 +166,8 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
         check_room(layout, &next)?;
     }
 
-    // Remember the previous weights, unless this is an abort: a later abort must not undo it.
+    // Save the previous weights, so that an abort can restore them. Skip this for an abort itself, or a second abort would undo
+    // the first.
     if !change.aborts() && changes_weights(layout, &next) {
         for disk in &mut next.disks {
             let before = layout
@@ -184,7 +190,8 @@ fn changes_weights(before: &Layout, after: &Layout) -> bool {
     })
 }
 
-/// Refuses a change that newly leaves a section with too few weighted disks.
+/// Refuses a change that leaves too few disks with a weight for a partition's replicas or fragments. A shortage that already
+/// existed in `before` is allowed, as long as it gets no worse.
 fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     let mut sections_before = before.sections().take_while(|it| it.coding.is_none());
     for section in after.sections().take_while(|it| it.coding.is_none()) {
@@ -255,7 +262,8 @@ impl<Inner: Step> Step for Change<Inner> {
                 layout.revoked.insert(*id);
             }
             Self::Apply(changes) => {
-                // Every change starts from the same version, so the resulting rows and control set all carry the one new version.
+                // Some changes increment the version. Reset it after each one, so that the whole group produces a single new
+                // version, and all epochs that it sets are equal.
                 let version = layout.version;
                 for change in changes {
                     change.apply_to(layout)?;
@@ -341,7 +349,7 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     Ok(())
 }
 
-/// Marks a disk out, unless that leaves a partition with too few members that are in. Such a partition could neither move nor be
+/// Marks a disk out, unless that leaves a partition with too few members in service. Such a partition could neither move nor be
 /// repaired, even if all its disks still worked.
 fn put_out(layout: &mut Layout, disk: DiskId) -> Result<(), LayoutError> {
     let is_in = disk_mut(layout, disk)?.standing == DiskStanding::In;

@@ -1,4 +1,4 @@
-//! Tests of changes: what they do, what they refuse, and their bytes.
+//! Tests the effect, the validation and the encoding of layout changes.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
@@ -16,7 +16,8 @@ fn disk(number: u128) -> DiskId {
     DiskId::from_u128(number)
 }
 
-/// Nodes 1 to 4 in zones z1 to z4, each with one disk 10 to 40 of weight 100; the first three hold everything.
+/// Builds a layout of nodes 1 to 4, in zones z1 to z4. Each node has one disk, with the ids 10, 20, 30 and 40. The first three
+/// disks have weight 100 and hold all partitions.
 fn layout() -> Layout {
     let nodes = (1..=4)
         .map(|number| NodeSpec {
@@ -231,7 +232,7 @@ fn a_control_set_changes_by_way_of_both() {
     assert!(refusal(&out, &change).contains("n4 is out"));
 }
 
-/// The bytes are what two releases exchange: a variant's number never changes.
+/// Different software releases exchange encoded changes, so each variant must keep its number.
 #[test]
 fn changes_have_their_bytes() {
     let first_byte = |change: &LayoutChange| postcard::to_allocvec(change).unwrap()[0];

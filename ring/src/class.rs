@@ -1,8 +1,8 @@
 //! Storage classes that an operator has defined (docs/internals/design/placement.md).
 //!
-//! A defined class has partitions of its own, after the cluster's `P` standard ones. They hold only chunks, and move and heal
-//! like any other partition, but with the class's number of replicas and within its zones. A chunk's id names its class, so the
-//! id alone still decides where the chunk is.
+//! A defined class has partitions of its own, numbered after the cluster's standard ones. They hold only chunks, and move and
+//! heal like any other partition, but with the class's number of replicas and within its zones. A chunk's id encodes its class,
+//! so the id is enough to find the chunk's partition.
 
 use crate::assign;
 use crate::code::Code;
@@ -21,11 +21,13 @@ use serde::{Deserialize, Serialize};
 /// S3's name for the default class.
 pub const STANDARD: &str = "STANDARD";
 
-/// A class has as many partitions as the cluster, but no more than this.
+/// The maximum number of partitions of a storage class. Up to this limit, a class gets as many as the cluster has standard
+/// partitions.
 const PARTITIONS_MAX: u32 = 4_096;
 const ZONES_MAX: usize = 64;
 
-/// S3's classes other than `STANDARD`. The positions are stored: only append, and at most 16.
+/// The names of S3's storage classes other than `STANDARD`. Chunk ids store an index into this list in four bits, so only append
+/// to it, up to 16 entries.
 const NAMES: [&str; 12] = [
     "DEEP_ARCHIVE",
     "EXPRESS_ONEZONE",
@@ -41,7 +43,8 @@ const NAMES: [&str; 12] = [
     "STANDARD_IA",
 ];
 
-/// The last 48 bits of the id of a class's chunk. The lowest four are the class's position in [`NAMES`].
+/// The pattern in the last 48 bits of a chunk id that marks the chunk as belonging to a storage class. The lowest four bits are
+/// filled in with the class's index in [`NAMES`].
 const MARK: u128 = 0x9c3e_51a7_d4b0;
 const MARK_BITS: u128 = (1 << 48) - 1;
 
@@ -68,7 +71,7 @@ impl ClassName {
         NAMES[usize::from(self.0)]
     }
 
-    /// The class that a chunk's id names.
+    /// Returns the storage class that is encoded in a chunk id, if any.
     #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
         let number = (u128::from_be_bytes(id) & MARK_BITS) ^ MARK;
@@ -93,7 +96,8 @@ impl fmt::Display for ClassName {
     }
 }
 
-/// Turns random bytes into the id of a chunk that names `class`, or no class.
+/// Builds a chunk id from random bytes, and encodes `class` in it. With `None`, makes sure that the id does not encode a class or
+/// pool by chance.
 #[must_use]
 pub fn chunk_id(random: [u8; 16], class: Option<ClassName>) -> [u8; 16] {
     let bits = u128::from_be_bytes(random);
@@ -137,7 +141,8 @@ fn check_zone_count(zones: &[String]) -> Result<(), LayoutError> {
     Ok(())
 }
 
-/// A class in the layout. It stays there for good, because stored chunks name it.
+/// A storage class that an operator has defined. It is never removed from the layout, because the ids of stored chunks refer to
+/// it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StorageClass {
     /// Which class.
@@ -146,7 +151,8 @@ pub struct StorageClass {
     pub rule: ClassRule,
     /// How many partitions the class has. They follow those of the class or pool that was created before it.
     pub partitions: u32,
-    /// The version that created these partitions. Members that joined then begin empty.
+    /// The layout version that created the class's partitions. Disks that joined in that version had nothing to copy, and started
+    /// empty.
     pub since: Epoch,
 }
 
@@ -161,8 +167,10 @@ pub struct ChunkPlacement {
 }
 
 impl ChunkPlacement {
-    /// Returns the partition of a chunk. Earlier releases made fully random ids, which may carry a class's mark by chance. As
-    /// long as that class is not defined, such a chunk maps to the standard partition where that release put it.
+    /// Returns the partition that stores a chunk.
+    ///
+    /// Older software releases made fully random chunk ids, which may look by chance as if they encoded a storage class. So an id
+    /// whose class is not defined maps to a standard partition, where those releases stored the chunk.
     #[must_use]
     pub fn partition_of(&self, chunk: [u8; 16]) -> PartitionId {
         if let Some((first, count, _)) = self.pool_of(chunk) {
@@ -174,7 +182,7 @@ impl ChunkPlacement {
         PartitionId(first + placement::partition_of_chunk(chunk, count).0)
     }
 
-    /// The code of a chunk's pool; `None` if the chunk is replicated.
+    /// Returns a chunk's erasure code, or `None` if the chunk is replicated.
     #[must_use]
     pub fn code_of(&self, chunk: [u8; 16]) -> Option<Code> {
         self.pool_of(chunk).map(|(_, _, code)| code)
@@ -228,7 +236,8 @@ impl Layout {
         })
     }
 
-    /// Whether a chunk's id names a class or pool that this layout lacks. Only a newer layout can have defined it.
+    /// Whether a chunk id refers to a storage class or erasure-coded pool that this layout does not have. Only a newer layout can
+    /// have defined that class or pool.
     #[must_use]
     pub fn lacks_class_of(&self, chunk: [u8; 16]) -> bool {
         ClassName::of_chunk(chunk).is_some_and(|name| self.class(name).is_none())
@@ -247,7 +256,7 @@ impl Layout {
             .unwrap_or(self.replicas)
     }
 
-    /// Whether a partition has one replica by the rule of its class, while standard ones have more.
+    /// Whether a partition belongs to a storage class with one replica, in a cluster that otherwise keeps several.
     pub(crate) fn is_single_copy(&self, partition: PartitionId) -> bool {
         self.replicas > 1 && self.replicas_wanted(partition) == 1
     }
@@ -274,7 +283,8 @@ impl Layout {
         own.fold(self.replicas, u8::max)
     }
 
-    /// The version that created a partition. Members that joined then begin empty; all later ones copy it first.
+    /// Returns the layout version that created a partition. Disks that joined in that version start empty, whereas later members
+    /// must first copy the partition's data.
     #[must_use]
     pub fn created(&self, partition: PartitionId) -> Epoch {
         let of_class = || {
@@ -323,7 +333,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Whether every chunk that `before` placed is in the same partition here.
+    /// Whether this layout has the same standard and storage-class partitions as `before`, so that existing chunks map to the
+    /// same partitions. New classes are allowed.
     pub(crate) fn keeps_partitions_of(&self, before: &Self) -> bool {
         let fixed = |class: &StorageClass| (class.name, class.partitions, class.since);
         let kept = self.classes.iter().take(before.classes.len());
@@ -388,7 +399,7 @@ pub(crate) fn known_zones(layout: &Layout, zones: &[String]) -> Result<Vec<Strin
     Ok(zones)
 }
 
-/// The error for a class whose section has too few disks.
+/// Returns the error for a storage class that has fewer usable disks than replicas.
 pub(crate) fn no_room(name: ClassName, section: &Layout) -> LayoutError {
     format!(
         "the storage class {name} needs a disk with a weight for each of its replicas ({}), but could use only {}: \

@@ -8,21 +8,22 @@
 //! that each one prevents:
 //!
 //! - A successor is proposed only from a *base* that is known to be chosen, and only if a majority of each of the base's sets has
-//!   promised and the highest ballot among those promises carries nothing newer. So if two proposers start from the same base,
-//!   the later one sees whatever the earlier one may have got chosen.
-//! - A layout newer than the base is settled first: it is accepted again, unchanged, at the proposer's ballot. This happens only
-//!   if a majority of each of *its* sets has also promised this ballot, and still nothing with a higher ballot has turned up.
-//!   Without that condition, a proposer that was paused while the control set moved on would overwrite what the new members have
-//!   since chosen with an old layout.
+//!   promised. The promise with the highest accepted ballot must not report a layout newer than the base. So if two proposers
+//!   start from the same base, the later one sees whatever the earlier one may have got chosen.
+//! - If that promise does report a newer layout, that layout is *settled* first: it is accepted again, unchanged, at the
+//!   proposer's ballot. This happens only if a majority of each of *its* sets has also promised this ballot, and still nothing
+//!   with a higher ballot has turned up. Without that condition, a proposer that was paused while the control set moved on could
+//!   write an old layout over one that the new members have since chosen.
 //! - A proposer's own proposal, too, is accepted only if a majority of each of its sets has promised. Otherwise a layout whose
 //!   new control set is unreachable, once accepted by one member, would block everything else for ever.
 //! - An Accept needs majorities of the base's sets and of the layout's own. Two possible successors of a layout always share a
 //!   set with it and with each other ([`check_successor`]), so the quorums of neighbouring versions intersect.
 //! - A node that knows of a chosen layout newer than the proposer's returns it instead of promising, even if the node is no
-//!   longer in any control set. This is the forward pointer that a long-outdated proposer follows.
-//! - A node that has lost what it promised and accepted must not answer as an acceptor; its driver enforces that.
-//! - A value accepted in an older era is void once a layout of a newer era is known to be chosen. That layout was formed without
-//!   the value, perhaps without this register, so the old value's ballot must not outrank what is accepted now.
+//!   longer in any control set. This lets a long-outdated proposer find the current control set.
+//! - A node that has lost what it promised and accepted must not answer as an acceptor; the caller enforces that.
+//! - Each run of `unsafe-recover` begins a new *era*. A value accepted in an older era is void once a layout of a newer era is
+//!   known to be chosen. That layout was formed without the value, perhaps without this register, so the old value's ballot must
+//!   not outrank what is accepted now.
 //!
 //! No rule here depends on time: ballots only establish an order.
 
@@ -38,7 +39,7 @@ use crate::id::{Epoch, Era};
 use crate::layout::{Layout, LayoutError};
 use crate::recover::first_version;
 
-/// Returns the key by which layouts are ordered: the era first, then the version.
+/// Returns the key by which layouts are ordered: the era (which each `unsafe-recover` raises) first, then the version.
 #[must_use]
 pub fn place(layout: &Layout) -> (Era, u64) {
     (layout.era, layout.version)

@@ -15,12 +15,12 @@ pub const CLIENT_SKEW_MAX_MS: u64 = 15 * 60 * 1_000;
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// Before every stamp that a clock gives out.
+    /// Lower than every timestamp that a clock issues.
     pub const ZERO: Self = Self(0);
-    /// After every stamp that a clock gives out.
+    /// Higher than every timestamp that a clock issues.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The first stamp of a millisecond (since 1970). Saturates in the year 10889.
+    /// The first timestamp of a millisecond (since 1970). Saturates in the year 10889.
     #[must_use]
     pub const fn from_ms(ms: u64) -> Self {
         if ms >> (64 - COUNTER_BITS) != 0 {
@@ -35,13 +35,13 @@ impl Timestamp {
         self.0 >> COUNTER_BITS
     }
 
-    /// The next greater stamp.
+    /// The next greater timestamp.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// This stamp advanced by `ms` milliseconds.
+    /// This timestamp advanced by `ms` milliseconds.
     #[must_use]
     pub const fn plus_ms(self, ms: u64) -> Self {
         match Self::from_ms(ms) {
@@ -49,7 +49,7 @@ impl Timestamp {
         }
     }
 
-    /// This stamp moved back by `ms` milliseconds, not below zero.
+    /// This timestamp moved back by `ms` milliseconds, not below zero.
     #[must_use]
     pub const fn minus_ms(self, ms: u64) -> Self {
         match Self::from_ms(ms) {
@@ -64,30 +64,31 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// Issues strictly increasing stamps.
+/// Issues strictly increasing timestamps.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
     last: Timestamp,
 }
 
 impl Clock {
-    /// How many milliseconds the clock may run ahead of the wall clock in order to follow its peers. This is enough to pass the
-    /// promise horizon, which a disk with a correct clock records slightly in the future.
+    /// How many milliseconds this clock may run ahead of the wall clock in order to follow its peers. A restarted disk refuses
+    /// ballots up to a time slightly in the future (its promise horizon). This margin is enough to get past that time if clocks
+    /// are correct.
     pub const REACH_MS: u64 = 1_500;
 
-    /// A stamp greater than every earlier one of this clock and not before `now_ms`.
+    /// Returns a new timestamp that is greater than all earlier ones from this clock, and not before `now_ms`.
     pub fn tick(&mut self, now_ms: u64) -> Timestamp {
         self.last = self.last.next().max(Timestamp::from_ms(now_ms));
         self.last
     }
 
-    /// Moves the clock past a stamp received from a peer.
+    /// Moves the clock past a timestamp received from a peer.
     pub fn observe(&mut self, seen: Timestamp) {
         self.last = self.last.max(seen);
     }
 
     /// Resets this clock to the wall clock if it is more than [`Clock::REACH_MS`] ahead, and returns whether it did. This happens
-    /// after a fast wall clock has been corrected. Stamps may then repeat, so a caller that needs them to be unique must pair
+    /// after a fast wall clock has been corrected. Timestamps may then repeat, so a caller that needs them to be unique must pair
     /// them with a new identifier.
     pub fn fall_back(&mut self, now_ms: u64) -> bool {
         let now = Timestamp::from_ms(now_ms);
@@ -98,7 +99,7 @@ impl Clock {
         is_ahead
     }
 
-    /// The newest stamp given out or observed.
+    /// The newest timestamp given out or observed.
     #[must_use]
     pub fn last(&self) -> Timestamp {
         self.last

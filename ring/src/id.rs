@@ -58,7 +58,7 @@ random_id! {
     ClusterId
 }
 random_id! {
-    /// One run of a proposing process; random, generated at each start.
+    /// Identifies one run of a process, so that its ballots differ from all others. It is generated at random at each start.
     Incarnation
 }
 random_id! {
@@ -85,13 +85,14 @@ impl fmt::Display for PartitionId {
 )]
 pub struct Epoch(pub u64);
 
-/// A counter that only `unsafe-recover` raises. Messages from an older era are refused.
+/// A counter that rises when an operator forces the cluster to continue after a loss, with `unsafe-recover`. Messages from an
+/// older era are refused.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]
 pub struct Era(pub u32);
 
-/// The generation of a bucket's rules: raised by every change that affects how requests are handled.
+/// The version number of a bucket's settings. Every change that affects how requests are handled raises it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]

@@ -1,4 +1,4 @@
-//! Assertions about the core's own state, which only tests and simulations evaluate.
+//! Assertions about internal state, which only tests and simulations evaluate.
 //!
 //! A server must not panic, and some of these checks are slow. `debug_assert!` cannot tell a test from a server, because
 //! `./run-server` and `./run-tests` share their build. So a test harness turns the checks on when it starts.

@@ -1,7 +1,7 @@
 //! The layout: an explicit, versioned table of which disks hold which partition (docs/internals/design/placement.md).
 //!
-//! Members are small indexes into the disk table, so that a layout of 65,536 partitions stays small. A row's epoch
-//! is the layout version that last changed *that row*.
+//! Each partition has one entry, called a row, which lists the disks that hold it (its members). Rows refer to disks by 16-bit
+//! index, so that a layout of 65,536 partitions stays small. A row's epoch is the layout version that last changed that row.
 
 use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
@@ -23,31 +23,32 @@ mod bytes;
 ///
 /// Invariants, checked by [`Layout::check`]:
 /// - at least one node, one disk, one row; ids are unique; every index points into its table;
-/// - a row's members sit on distinct disks, and there are 1 to [`Layout::MAX_REPLICAS`] of them; in a pool, k+m, or none
-///   once it is dropped;
+/// - a row's members sit on distinct disks, and there are 1 to [`Layout::MAX_REPLICAS`] of them. A row of an erasure-coded pool
+///   instead has one member per fragment, or none if the pool was dropped;
 /// - no row's or member's epoch is above the layout's version, and no member joined after its row's epoch;
-/// - the version is 1 or more, and N is 1, 3 or 5;
+/// - the version is 1 or more, and `replicas` is 1, 3 or 5;
 /// - this release supports the feature level;
 /// - storage classes are distinct, and leave at least one standard partition;
-/// - no node of the table is revoked;
+/// - no listed node has a revoked certificate;
 /// - the control set is 1, 3 or 5 distinct nodes of the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layout {
     /// The cluster that this layout belongs to.
     pub cluster: ClusterId,
-    /// The era, a counter that only `unsafe-recover` raises.
+    /// A counter that rises when an operator forces the cluster to continue after a loss, with `unsafe-recover`.
     pub era: Era,
     /// Incremented by every change, starting at 1.
     pub version: u64,
-    /// N, the replicas that a partition is meant to have: 1, 3 or 5.
+    /// The number of replicas that a partition should have: 1, 3 or 5. The design calls this N.
     pub replicas: u8,
     /// The feature level, which limits writes to the stored formats that every process can read. Never decreases.
     pub level: Level,
-    /// The version that last changed the control set.
+    /// The layout version that last changed `control`.
     pub control_epoch: Epoch,
-    /// The nodes that decide the layout, by index: 1, 3 or 5.
+    /// The control set: the 1, 3 or 5 nodes that vote on layout changes, as indexes into `nodes`.
     pub control: Vec<u16>,
-    /// The previous control set during a change, when every decision needs a majority of both. Otherwise empty.
+    /// The previous value of `control` while that set of voters is being replaced, and otherwise empty. During the replacement,
+    /// every layout change needs a majority of both sets.
     pub control_before: Vec<u16>,
     /// Whether an operator has paused the moves that only rebalance. Repair continues.
     pub is_balancing_paused: bool,
@@ -55,7 +56,8 @@ pub struct Layout {
     pub nodes: Vec<NodeEntry>,
     /// The disks of all nodes.
     pub disks: Vec<DiskEntry>,
-    /// One row per partition: the standard ones, then those of classes and pools, oldest first.
+    /// One entry per partition, indexed by partition id. The standard partitions come first, followed by those of storage classes
+    /// and erasure-coded pools in order of creation.
     pub rows: Vec<Row>,
     /// The storage classes that an operator has defined, oldest first.
     pub classes: Vec<StorageClass>,
@@ -88,7 +90,7 @@ pub enum NodeStanding {
     In,
     /// The node is in maintenance: it keeps its partitions however long it is silent.
     Maintenance,
-    /// The node was silent for too long, so its partitions move to other nodes. It is marked in again when it returns.
+    /// The node was silent for too long, so its partitions move to other nodes. It goes back into service when it returns.
     Out,
 }
 
@@ -111,17 +113,18 @@ pub struct DiskEntry {
     pub node: u16,
     /// The disk's weight, in bytes, as set by an operator. A disk of weight 0 holds nothing: it is new, or drained.
     pub capacity_bytes: u64,
-    /// The weight before the last change that an operator applied: an abort puts it back.
+    /// The disk's weight before an operator last changed any weights. Aborting that change restores this value.
     pub capacity_before_bytes: u64,
     /// The size that the disk reported when it joined, in bytes.
     pub size_bytes: u64,
     /// Whether the disk is in service.
     pub standing: DiskStanding,
-    /// The id of the disk's latest start that was allowed to vote, or `None` if it has not started yet. The disk stores this id
-    /// too, so a disk that lacks it must be an old copy, such as a backup.
+    /// The random id that the disk generated when it last started and was admitted to vote, or `None` if it has not started yet.
+    /// The disk stores the id too. So a disk that does not know it must have been rolled back, for example to a backup.
     pub boot: Option<BootId>,
-    /// The layout version at which the disk's replicas were last given up, for example because it was an old copy, or 0 if they
-    /// never were. Its replicas that joined at or before this version may no longer vote.
+    /// The layout version at which the cluster last stopped trusting this disk's data, or 0 if it never did. That happens, for
+    /// example, if the disk was rolled back to a backup. The disk may not vote in partitions that it joined at or before this
+    /// version.
     pub given_up: Epoch,
 }
 
@@ -166,14 +169,14 @@ pub struct Row {
 }
 
 impl Row {
-    /// The partition's members, including leaving and joining ones: each disk that may hold some of it.
+    /// Returns one member for each disk that may hold data of the partition, including disks that are leaving or joining.
     pub fn holders(&self) -> impl Iterator<Item = &Member> {
         let (old, new) = self.members.sets();
         let is_new = |member: &&Member| !old.iter().any(|other| other.disk == member.disk);
         old.iter().chain(new.iter().filter(is_new))
     }
 
-    /// The members that the row has, or will have when its move is done.
+    /// Returns the partition's members or, if it is moving, the members that it will have afterwards.
     #[must_use]
     pub fn wanted(&self) -> &[Member] {
         match &self.members {
@@ -181,7 +184,8 @@ impl Row {
         }
     }
 
-    /// The members that can vote without copying first: the old ones if the partition is moving.
+    /// Returns the partition's members or, if it is moving, the members from before the move. These already have the data, so
+    /// they can vote without copying it first.
     #[must_use]
     pub fn deciders(&self) -> &[Member] {
         match &self.members {
@@ -203,14 +207,14 @@ impl Row {
     }
 }
 
-/// A row's members, or two sets of them while the partition moves.
+/// The disks that hold a partition: one set, or an old and a new set while the partition moves.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Members {
     /// One set; a quorum is a majority of it.
     Stable(Vec<Member>),
     /// The partition is moving: a quorum is a majority of each set.
     Joint {
-        /// The members that are leaving, or staying.
+        /// The members from before the move, including those that stay.
         old: Vec<Member>,
         /// The members that will hold the partition.
         new: Vec<Member>,
@@ -218,7 +222,7 @@ pub enum Members {
 }
 
 impl Members {
-    /// The old set and the new one, which is empty unless the partition is moving.
+    /// Returns the old and the new members of a moving partition. Otherwise returns the current members and an empty slice.
     #[must_use]
     pub fn sets(&self) -> (&[Member], &[Member]) {
         match self {
@@ -228,12 +232,13 @@ impl Members {
     }
 }
 
-/// A disk in a row.
+/// One of the disks that hold a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// Index into the layout's disks.
     pub disk: u16,
-    /// The layout version at which the disk joined the row. With the disk's id it is the replica's identity.
+    /// The layout version at which the disk joined the partition (its join epoch). A disk that rejoins gets a new value, and so
+    /// counts as a different replica.
     pub joined: Epoch,
 }
 
@@ -301,20 +306,22 @@ impl Layout {
         }
     }
 
-    /// The number of all partitions, those of storage classes included. Keys are placed by [`Layout::standard_partitions`].
+    /// The number of all partitions, those of storage classes included. To map a key to its partition, use
+    /// [`Layout::standard_partitions`].
     #[must_use]
     pub fn partition_count(&self) -> u32 {
         u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
     }
 
-    /// The row of a partition; `None` if there is no such partition, or its pool was dropped.
+    /// Returns a partition's entry. Returns `None` if the partition does not exist, or belonged to an erasure-coded pool that was
+    /// dropped.
     #[must_use]
     pub fn row(&self, partition: PartitionId) -> Option<&Row> {
         let row = self.rows.get(usize::try_from(partition.0).ok()?)?;
         (!row.deciders().is_empty()).then_some(row)
     }
 
-    /// The quorum rule of a partition, in its row's epoch.
+    /// Returns the rule that says which of a partition's replicas form a quorum in this layout.
     #[must_use]
     pub fn rule(&self, partition: PartitionId) -> Option<QuorumRule> {
         let row = self.row(partition)?;
@@ -326,7 +333,7 @@ impl Layout {
         })
     }
 
-    /// The old members of a moving partition, which hold it. `None` if it is not moving.
+    /// Returns the members that a moving partition had before the move, or `None` if the partition is not moving.
     #[must_use]
     pub fn old_members(&self, partition: PartitionId) -> Option<Vec<Replica>> {
         match &self.row(partition)?.members {
@@ -388,7 +395,8 @@ impl Layout {
         self.rows.iter().any(|row| row.holders().any(is_own))
     }
 
-    /// Whether a member still counts: neither its disk nor its node is out, and its replica has not been given up.
+    /// Whether a member is in service: neither its disk nor its node is marked out, and the disk's data has not been declared
+    /// untrustworthy since it joined (`DiskEntry::given_up`).
     #[must_use]
     pub fn takes_part(&self, member: &Member) -> bool {
         let entry = self.disks.get(usize::from(member.disk));
@@ -399,11 +407,11 @@ impl Layout {
         })
     }
 
-    /// Whether every partition on `disk` could be rebuilt from its other members. That takes a majority, or k members if it is
-    /// coded. Otherwise giving up the disk loses data, which a person must decide.
+    /// Whether every partition on `disk` could be rebuilt from its other members. That takes a majority, or k members with a k+m
+    /// erasure code. Otherwise giving up the disk loses data, which a person must decide.
     ///
-    /// Storage classes with one replica are ignored. Every disk holds some of their only copies, so no lost disk could ever be
-    /// replaced.
+    /// Storage classes with one replica are ignored. Every disk holds the only replica of some of their partitions, so counting
+    /// them would mean that no lost disk could ever be replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
@@ -445,7 +453,7 @@ impl Layout {
         disks.filter(|disk| self.weight_bytes(disk) > 0).count()
     }
 
-    /// A disk's effective weight in bytes: 0 if it or its node does not take part.
+    /// A disk's effective weight in bytes: 0 if it or its node is marked out.
     #[must_use]
     pub fn weight_bytes(&self, disk: &DiskEntry) -> u64 {
         if self.is_disk_out(disk) {
@@ -488,8 +496,10 @@ impl Layout {
             .collect()
     }
 
-    /// Asserts that every row that differs from its predecessor in `base` has this layout's version as its epoch. Replicas compare
-    /// only epochs, so they would otherwise serve a proposer that counts its majority among outdated members.
+    /// Asserts that every partition whose entry changed since `base` has this layout's version as its epoch.
+    ///
+    /// Replicas detect an outdated request only by its epoch. If members changed without a new epoch, a writer could collect its
+    /// majority from the former members.
     pub(crate) fn assert_epochs_follow(&self, base: &Self) {
         // Compare disks by id, because removing a disk renumbers the others.
         let identity = |layout: &Self, member: &Member| {

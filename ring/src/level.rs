@@ -4,9 +4,9 @@
 //! therefore what any of them may store or send. The level is part of the layout, so gateways and nodes see the same one, and it
 //! never decreases.
 //!
-//! Code names a capability instead of a number: `layout.level >= level::BACKUP_PINS`. Once a release supports a level, that
-//! level is closed, and new capabilities need the next one. New fields of stored values have their own table, in
-//! `ringfort_types::form`, because their level is part of their tag.
+//! Code names a capability instead of a number: `layout.level >= level::BACKUP_PINS`. Once a level has shipped in a release,
+//! nothing may be added to it, so new capabilities need the next level. New fields of stored values are listed in
+//! `ringfort_types::form` instead, because each field's stored tag includes its level.
 
 use alloc::string::{String, ToString as _};
 use core::fmt;
@@ -27,7 +27,7 @@ impl Level {
 
 // Level 1, since release 0.2.0.
 
-/// A listing can ask a replica to compare its rows with a page, instead of sending all of them.
+/// A listing can ask a replica to check a page of keys against its own, so that not every replica has to send its keys.
 pub const COMPARED_LISTINGS: Level = Level(1);
 /// Objects can have SHA-512, MD5 and XXHash checksums.
 pub const NEWER_CHECKSUMS: Level = Level(1);
@@ -42,20 +42,20 @@ pub const STORAGE_CLASSES: Level = Level(2);
 
 // Level 3, since release 0.3.0.
 
-/// A layout can list the ids of members whose certificates are revoked.
+/// A layout can list the ids of nodes and gateways whose certificates are revoked.
 pub const CERTIFICATE_REVOCATION: Level = Level(3);
 /// An access key id can contain `@` and `+`, as an e-mail address does. An older gateway may not find such a key.
 pub const EMAIL_KEY_IDS: Level = Level(3);
-/// A layout can have pools, which store bodies with an erasure code.
+/// A layout can have pools: groups of partitions that store object data with an erasure code.
 pub const ERASURE_CODES: Level = Level(3);
 /// Every gateway reads the extended policy syntax, and the policies in the second part of a session token.
 pub const EXTENDED_POLICIES: Level = Level(3);
-/// One listing request can cover several disks of a node. An older node may end a page between the rows that two disks have for
-/// the same key.
+/// One listing request can cover several disks of a node. With older software, a node may end a page after one disk's entry for a
+/// key, and omit another disk's entry for that key.
 pub const MULTI_DISK_LISTINGS: Level = Level(3);
 /// Gateways seal (encrypt) new bodies before they send them to the nodes.
 pub const SEALED_BODIES: Level = Level(3);
-/// The cluster can store what a set-up file declares.
+/// The cluster can store the configuration that is declared in a set-up file.
 pub const SETUP_FILES: Level = Level(3);
 /// The catalog records which console sessions have signed out, so that every gateway refuses them.
 pub const SIGN_OUTS: Level = Level(3);
@@ -68,31 +68,33 @@ pub const TRAFFIC_REPORTS: Level = Level(3);
 pub const BACKGROUND_TRANSFERS: Level = Level(4);
 /// Nodes report what they have left to repair (`BacklogRequest`).
 pub const BACKLOG_REPORTS: Level = Level(4);
-/// A copy can link to the chunks of its source, instead of storing their bytes again (`LinkChunkRequest`).
+/// A copied object can share the stored bytes of its source's chunks, instead of storing them again (`LinkChunkRequest`).
 pub const CHUNK_LINKS: Level = Level(4);
 /// Nodes keep a body's chunks during a download, even if its object is deleted (`HoldBodiesRequest`, `HeldBodiesRequest`).
 pub const DOWNLOAD_HOLDS: Level = Level(4);
-/// The cluster stores the log of damaged versions. Below this level, each process keeps its own log in memory.
+/// The cluster stores the log of damaged object versions. Below this level, each process keeps its own log in memory.
 pub const DURABLE_DAMAGE_LOG: Level = Level(4);
 /// An event target can name a message format, or skip the test event. Older releases refuse such a definition.
 pub const EVENT_DIALECTS: Level = Level(4);
-/// Two sites can be paired. An older gateway may not know the other site's key, or may send an object ahead of an earlier
-/// change of keys or bucket settings.
+/// Two sites can be paired, so that one mirrors the other. An older gateway may not know the other site's key. It may also
+/// replicate an object before an earlier change to keys or bucket settings has been replicated.
 pub const PAIRED_SITES: Level = Level(4);
 /// Nodes report how many bytes each partition takes on their disks (`PartitionSizesRequest`).
 pub const PARTITION_SIZES: Level = Level(4);
-/// The catalog records the checks of replicated copies. Below this level, each process keeps its own record in memory.
+/// The cluster stores the results of checking a replicated bucket against its destination. Below this level, each process keeps
+/// its own results in memory.
 pub const RECORDED_COPY_CHECKS: Level = Level(4);
 /// A bucket can have a name that AWS reserves.
 pub const RESERVED_BUCKET_NAMES: Level = Level(4);
-/// The catalog records that bodies in a tier got new names, so that the operator can be reminded to make a new backup.
+/// The cluster records when object data in a tier (an external store) gets new names there, so that it can remind the operator to
+/// make a new backup.
 pub const TIER_RENAME_RECORDS: Level = Level(4);
 
 // Level 5, since release 0.5.0.
 
-/// Disks can be pinned, which keeps their files fit for copying while the node runs (`PinRequest`).
+/// A backup can pin a disk, so that the disk's files are safe to copy while the node runs (`PinRequest`).
 pub const BACKUP_PINS: Level = Level(5);
-/// A cluster can be restored from copies of its disks. A restore raises the cluster to at least this level.
+/// A cluster can be restored from backups of its disks. A restore raises the cluster to at least this level.
 pub const CLUSTER_RESTORE: Level = Level(5);
 /// A trace shows the requests of all gateways, which exchange them through the control nodes.
 pub const CLUSTER_TRACES: Level = Level(5);
@@ -100,23 +102,24 @@ pub const CLUSTER_TRACES: Level = Level(5);
 pub const EXPORTED_OPERATORS: Level = Level(5);
 /// The secret in `root-key.json` can differ from the secret in the environment. An older release starts only if they match.
 pub const INDEPENDENT_ROOT_KEY_FILE: Level = Level(5);
-/// A disk's index can be aligned, or moved by `--index-dir`. An older release would rebuild such an index, and would not keep
-/// the disk's inventory up to date.
+/// A disk's index file can use the block-aligned format, or live in the folder given by `--index-dir`. An older release would
+/// rebuild such an index, and would not update the disk's inventory (the file that lists the log segments it needs).
 pub const INDEX_UPGRADE: Level = Level(5);
 /// Nodes report where records are in a disk's log (`LocateRequest`).
 pub const RECORD_LOCATIONS: Level = Level(5);
-/// The follower of two paired sites stores the leader's bucket settings that it has refused.
+/// When one site mirrors another, it keeps a record of the bucket settings that it received but refused to apply.
 pub const REFUSED_SETTINGS: Level = Level(5);
-/// A site can have a snapshot schedule for the buckets in which it follows another site.
+/// A site can have one snapshot schedule for the buckets that it mirrors from another site.
 pub const SITE_SCHEDULES: Level = Level(5);
 /// A site records when it handed a bucket over to the other site, so that for a minute it can tell writers to retry.
 pub const SWITCH_GRACE_PERIOD: Level = Level(5);
-/// Every gateway can delete all versions of a tiered body, so a tier can use a bucket with versioning.
+/// A tier (an external store for object data) can use a bucket with versioning, because every gateway can delete all versions of
+/// the data there.
 pub const TIER_VERSION_DELETES: Level = Level(5);
 /// A policy can have a name that AWS IAM would refuse, such as one with `:` or spaces.
 pub const WIDE_POLICY_NAMES: Level = Level(5);
 
-// Level 6 is open: add the capabilities of release 0.6.0 here.
+// Level 6 has not shipped yet: add the capabilities of release 0.6.0 here.
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

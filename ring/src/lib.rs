@@ -1,5 +1,5 @@
-//! Layout, placement, liveness, quorum verdicts and the register, as pure state machines. No clock, no IO, no randomness, no hash
-//! order: the caller passes all of that in.
+//! Data placement, failure detection, quorums and consensus, as pure state machines. This crate reads no clock, does no IO and
+//! does not depend on hash order. The caller passes in the time and any randomness.
 #![no_std]
 extern crate alloc;
 

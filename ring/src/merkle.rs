@@ -1,8 +1,8 @@
 //! Checksums that let replicas compare their contents without listing them (docs/internals/design/repair.md: anti-entropy).
 //!
-//! A partition has one tree for its rows and one for its chunks. Each has two levels: [`LEAVES`] sums, and their total. An
-//! entry's hash, its *term*, is added to one sum on insertion and subtracted on removal. So updates need no reads, and their
-//! order does not matter. Different sets have equal sums with a probability of 2^-64.
+//! A partition has one tree of checksums for its rows (stored keys) and one for its chunks. Each has two levels: [`LEAVES`] sums,
+//! and their total. An entry's hash, its *term*, is added to one sum on insertion and subtracted on removal. So updates need no
+//! reads, and their order does not matter. Different sets have equal sums with a probability of 2^-64.
 //!
 //! The hash is SipHash with fixed keys, as in [`crate::placement`]. It can never change, because different releases compare sums.
 
@@ -14,17 +14,18 @@ use siphasher::sip::SipHasher24;
 
 /// The number of leaves in a tree.
 pub const LEAVES: usize = 32;
-/// In a pool's partition, the leaves of fragments.
+/// The leaves of the checksum tree that cover fragments, in an erasure-coded partition.
 pub const FRAGMENT_LEAVES: Range<usize> = 0..16;
-/// In a pool's partition, the leaves of chunks that are never coded.
+/// The leaves of the checksum tree that cover small chunks, which an erasure-coded partition stores whole.
 pub const SMALL_LEAVES: Range<usize> = FRAGMENT_LEAVES.end..WHOLE_LEAF;
-/// In a pool's partition, the leaf of coded chunks' whole copies. It is empty when all is well.
+/// The leaf of the checksum tree that covers chunks that were stored whole because some of their fragments could not be stored in
+/// time. It is normally empty. Only erasure-coded partitions use it this way.
 pub const WHOLE_LEAF: usize = LEAVES - 1;
 
 const ROW_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 4);
 const CHUNK_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 5);
 
-/// What one row or chunk contributes to a tree of checksums.
+/// What one stored key or chunk contributes to a tree of checksums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
     /// The index of the entry's leaf, below [`LEAVES`].
@@ -33,8 +34,8 @@ pub struct Term {
     pub value: u64,
 }
 
-/// Returns a row's contribution to the checksums: a hash of its key and accepted ballot. The leaf depends on the key alone. All
-/// replicas must encode `key` in the same way.
+/// Returns a stored key's contribution to the checksum tree: a hash of the key and of the ballot at which its value was accepted.
+/// The leaf depends on the key alone. All replicas must encode `key` in the same way.
 #[must_use]
 pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
@@ -47,7 +48,7 @@ pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
     }
 }
 
-/// The leaf of a row.
+/// Returns the leaf of the checksum tree that covers `key`.
 #[must_use]
 pub fn row_leaf(key: &[u8]) -> usize {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
@@ -55,8 +56,8 @@ pub fn row_leaf(key: &[u8]) -> usize {
     leaf_of(hasher.finish())
 }
 
-/// Returns the contribution of a chunk or fragment to the checksums. All fragments of a chunk use the same leaf, and the chunk's
-/// hash multiplied by their [`fragment_factor`].
+/// Returns the contribution of a chunk or fragment to the checksums. All fragments of a chunk use the same leaf. Each contributes
+/// the chunk's hash multiplied by its own [`fragment_factor`].
 #[must_use]
 pub fn chunk_term(id: [u8; 16]) -> Term {
     let Some(id) = PieceId::parse(id) else {
@@ -74,10 +75,11 @@ pub fn chunk_term(id: [u8; 16]) -> Term {
     Term { leaf, value }
 }
 
-/// Returns the factor by which the fragment with this index multiplies its chunk's hash. It is odd, so multiplying loses no bits.
+/// Returns the factor by which a chunk's hash is multiplied to get the hash of its fragment number `index`. The factor is odd, so
+/// the wrapping multiplication loses no information.
 ///
-/// This lets two members compare different fragments: if they cover the same chunks, their sums are equal once each is multiplied
-/// by the other's factor.
+/// This lets two disks compare checksums although they hold different fragments. If disks A and B have fragments of the same
+/// chunks, then `sum_a * factor_b == sum_b * factor_a`.
 #[must_use]
 pub fn fragment_factor(index: u8) -> u64 {
     2 * u64::from(index) + 1
@@ -98,7 +100,7 @@ fn leaf_of(hash: u64) -> usize {
     usize::try_from(hash >> 59).unwrap_or(0)
 }
 
-/// The leaves of one tree.
+/// The leaves of one checksum tree. Each is the wrapping sum of the hashes of its entries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Leaves([u64; LEAVES]);
 
@@ -138,8 +140,7 @@ impl Leaves {
         self.0.iter().all(|sum| *sum == 0)
     }
 
-    /// This tree minus another, leaf by leaf: the terms of entries that only this one holds, minus those that only the other
-    /// holds.
+    /// Subtracts `other` from this tree, leaf by leaf. Entries that both trees hold cancel out.
     #[must_use]
     pub fn less(&self, other: &Self) -> Self {
         let mut difference = self.clone();

@@ -1,7 +1,8 @@
-//! The ids of a pool's chunks, and of their pieces. A piece is a fragment or a whole copy.
+//! The ids of chunks in erasure-coded pools, and of their pieces. A piece is what one disk stores of a chunk: a fragment, or the
+//! whole chunk.
 //!
-//! A disk stores each piece as a chunk under an id of its own. So every record, acknowledgement and listing names both the chunk
-//! and the fragment's index, and the pieces of one chunk sort next to each other.
+//! A disk stores each piece as a chunk under an id of its own. So every log record, acknowledgement and listing names both the
+//! chunk and the fragment's index, and the pieces of one chunk sort next to each other.
 //!
 //! ```text
 //! bits := random 80 | mark 36 | pool 6 | piece 6
@@ -10,7 +11,7 @@
 use crate::id::PartitionId;
 use crate::merkle::chunk_term;
 
-/// How many pools a cluster can create in its life.
+/// The maximum number of erasure-coded pools that a cluster can ever create. Pool numbers are never reused.
 pub const POOLS_MAX: u8 = 1 << FIELD_BITS;
 /// The maximum number of fragments of a chunk.
 pub const FRAGMENTS_MAX: u8 = 32;
@@ -26,15 +27,16 @@ const SMALL: u8 = 63;
 /// What a disk holds of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Piece {
-    /// The fragment with this index, which belongs in the slot with the same number.
+    /// The erasure-coded fragment with this index. Fragment n belongs on the partition's member number n.
     Fragment(u8),
-    /// A copy of a coded chunk. It stands in for fragments that could not be stored in time.
+    /// All bytes of a chunk that is normally split into fragments. This stands in for fragments that could not be stored in time.
     Whole,
-    /// A copy of a chunk that is never coded.
+    /// All bytes of a small chunk, which is replicated and never split into fragments.
     Small,
 }
 
-/// The id of a fragment or whole copy of a pool's chunk. A whole copy has the chunk's own id, which the object's manifest lists.
+/// The id under which a disk stores a fragment of an erasure-coded chunk, or the whole chunk. A whole chunk is stored under the
+/// id that the object's manifest lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PieceId {
     random: u128,
@@ -53,7 +55,7 @@ impl PieceId {
         }
     }
 
-    /// Decodes a stored id. Returns `None` if it does not belong to a pool.
+    /// Decodes a stored id. Returns `None` if it does not belong to an erasure-coded pool.
     #[must_use]
     pub fn parse(id: [u8; 16]) -> Option<Self> {
         let bits = u128::from_be_bytes(id);
@@ -88,13 +90,13 @@ impl PieceId {
         self.pool
     }
 
-    /// Which piece this is.
+    /// Returns whether this id names a fragment (and which one) or a whole chunk.
     #[must_use]
     pub const fn piece(self) -> Piece {
         self.piece
     }
 
-    /// Another piece of the same chunk.
+    /// Returns the id under which `piece` of the same chunk is stored.
     #[must_use]
     pub const fn with(self, piece: Piece) -> Self {
         Self { piece, ..self }
@@ -115,7 +117,8 @@ impl PieceId {
         }
     }
 
-    /// The `parity + 1` slots, out of `width`, that keep a small chunk.
+    /// Returns the positions of the members that store this small chunk. A small chunk is not split into fragments, but
+    /// replicated on `parity + 1` of the partition's `width` members.
     pub fn small_slots(
         self,
         partition: PartitionId,
@@ -126,8 +129,8 @@ impl PieceId {
     }
 }
 
-/// Returns the slots that store the small, uncoded chunks of one leaf of the checksum tree. All chunks of a leaf use the same
-/// slots, so that those members can compare the leaf's sum.
+/// Returns the positions of the `parity + 1` members, out of `width`, that store a small chunk whole. They depend on the chunk's
+/// `leaf` in the checksum tree. So all chunks of a leaf are on the same members, which can then compare that leaf's checksum.
 pub fn slots_of_leaf(
     leaf: usize,
     partition: PartitionId,

@@ -1,8 +1,10 @@
-//! Where a key and a chunk live: keyed, seed-stable hashes (docs/internals/design/placement.md).
+//! Maps keys and chunks to partitions by hashing (docs/internals/design/placement.md).
 //!
-//! `partition = hash(bucket, hash(key) mod K) mod P`, so that one bucket's keys touch at most K partitions and a LIST asks no
-//! more than that. SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys: the numbers are part of the format and can never
-//! change; the golden vectors below pin them.
+//! With K shards per bucket and P partitions, `partition = hash(bucket, hash(key) mod K) mod P`. So a bucket's keys lie in at
+//! most K partitions, and a listing asks only those.
+//!
+//! The hash is SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys. Its results are part of the stored format and must
+//! never change, so the tests below compare them with fixed values.
 
 use crate::id::{DiskId, PartitionId, Shard};
 use core::hash::Hasher;
@@ -31,7 +33,7 @@ pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
     Shard(u16::try_from(shard).unwrap_or(0))
 }
 
-/// The partition of a bucket's index shard among `partition_count` (1 or more).
+/// Returns the partition that stores one shard of a bucket's keys. `partition_count` must be at least 1.
 #[must_use]
 pub fn partition_of_shard(bucket: [u8; 16], shard: Shard, partition_count: u32) -> PartitionId {
     reduce(
@@ -57,8 +59,8 @@ pub fn partition_of_chunk(chunk: [u8; 16], partition_count: u32) -> PartitionId 
     reduce(hash(CHUNK_DOMAIN, &[&chunk]), partition_count)
 }
 
-/// The order in which a chunk's replicas are asked for it, lowest rank first. If all readers ask the same replica, the
-/// cluster's page caches hold each chunk once. Nothing that is stored depends on it.
+/// Returns the rank of `disk` as a source for reading `chunk`. Readers ask the replica with the lowest rank first, so they all
+/// ask the same one, and only one node's page cache holds the chunk. No stored data depends on this function.
 #[must_use]
 pub fn read_rank(chunk: [u8; 16], disk: DiskId) -> u64 {
     hash(CHUNK_DOMAIN, &[&chunk, &disk.0])

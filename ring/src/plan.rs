@@ -20,7 +20,8 @@ pub struct Preview {
     pub partitions: u64,
     /// Replicas to create.
     pub replicas: u64,
-    /// The fewest new replicas that could reach the outcome's balance: the sum of the disks' shortfalls from their shares.
+    /// The minimum number of new replicas that balancing needs, for comparison with `replicas`. It adds up how many partitions
+    /// each disk is short of its share.
     pub replicas_least: u64,
     /// The number of replicas that no disk has room for, although a repair, a drain or a higher replica count needs them. They
     /// are not included in `replicas`.
@@ -52,16 +53,17 @@ pub struct DiskPreview {
     pub bytes_out: u64,
     /// Bytes that the disk will hold.
     pub bytes_after: u64,
-    /// Bytes of the disk's share that it has no room for.
+    /// The bytes that the disk should receive, but has no room for.
     pub bytes_without_room: u64,
 }
 
-/// How even a layout is, and how far apart its copies are.
+/// How evenly a layout fills the disks, and how widely it spreads replicas over nodes and zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    /// The largest deviation of a disk's partitions from its share by weight alone, in hundredths of a percent.
+    /// The largest gap between the number of partitions that a disk holds and the number that its weight calls for, in hundredths
+    /// of a percent.
     pub off_weight: u64,
-    /// The largest deviation of a disk's partitions from its share as limited by the failure domains.
+    /// Like `off_weight`, but each disk's target also allows for the need to spread replicas over nodes and zones.
     pub off_share: u64,
     /// The fewest distinct nodes that a partition has.
     pub nodes: u64,
@@ -119,7 +121,8 @@ pub fn preview_in(before: &Layout, after: &Layout, space: &Space) -> Preview {
     let bytes_of = |partition| space.bytes_of(partition);
     let unlimited = preview(before, after, bytes_of);
     let room = |disk: &DiskPreview| Some(space.of(disk.disk)?.room_bytes(false));
-    // Sizes are rounded up when a move starts, so a disk may refuse its share before it overflows.
+    // A move sets aside more space than its partition takes, so a disk can run short even if the data would fit. Treat a disk as
+    // tight if it needs half of its free space or more.
     let is_tight = |disk: &DiskPreview| {
         let gains = disk.bytes_in > 0 || disk.partitions_after > disk.partitions_before;
         let needed = disk.bytes_in.saturating_add(space.needed_min_bytes);
@@ -153,7 +156,7 @@ fn unplaced(layout: &Layout) -> u64 {
     wide(lacking.sum())
 }
 
-/// Updates the free space for the moves of `layout`, once they have ended.
+/// Updates `space` as if all moves that are under way in `layout` had finished.
 fn finish_moves(layout: &Layout, space: &mut Space) {
     for (number, row) in (0..).zip(&layout.rows).filter(|(_, row)| row.is_joint()) {
         let bytes = space.bytes_of(PartitionId(number));
@@ -182,7 +185,7 @@ fn simulate(
     layout.is_balancing_paused = false;
     let mut loads = loads(before, &layout);
     let wanted = shares(&layout);
-    // The partitions of a new storage class begin empty, where they belong.
+    // A new storage class's partitions are created directly on their final disks and need no move, so count them as already held.
     let created = layout.rows.iter().skip(before.rows.len());
     for member in created.flat_map(Row::wanted) {
         loads[usize::from(member.disk)] += 1;
@@ -223,7 +226,7 @@ fn simulate(
     let least: usize = least.map(|(share, load)| share.saturating_sub(*load)).sum();
     let bytes_out = bytes_out(before, &layout, &bytes_of);
     let mut disks = disk_previews(&layout, &loads, &bytes_in, &bytes_out);
-    // New partitions begin empty.
+    // Add up the bytes that each disk will hold. Skip the partitions that this change creates, because they are empty.
     for (number, row) in (0..before.partition_count()).zip(&layout.rows) {
         for member in row.wanted() {
             let held = &mut disks[usize::from(member.disk)].bytes_after;
@@ -258,7 +261,7 @@ fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// The replicas that moving rows have yet to receive.
+/// Returns the partition and the destination disk's index for each replica that a move under way is creating.
 fn under_way(layout: &Layout) -> Vec<(PartitionId, usize)> {
     let rows = layout.rows.iter().enumerate();
     rows.flat_map(|(number, row)| {
@@ -372,7 +375,8 @@ fn standing_of_section(layout: &Layout) -> Standing {
     };
     for (at, share) in shares(layout).into_iter().enumerate() {
         let load = u128::from(wide(loads[at]));
-        // Compares load with all · weight / total, with both sides multiplied by total.
+        // The disk's fair number of partitions is `all * weight / total`. Multiply both that and `load` by `total`, to avoid the
+        // division.
         let held = load * total;
         let fair = all * u128::from(weights[at]);
         standing.off_weight = standing.off_weight.max(deviation(held, fair));
@@ -415,7 +419,8 @@ fn zones_possible(layout: &Layout, weights: &[u64]) -> u64 {
     wide(zones.len()).min(u64::from(layout.replicas))
 }
 
-/// How far `held` is from `fair`, in hundredths of a percent of it. 100 % if `fair` is zero and `held` is not.
+/// Returns the difference between `held` and `fair`, in hundredths of a percent of `fair`. Returns 10,000 (100 %) if only `fair`
+/// is zero.
 fn deviation(held: u128, fair: u128) -> u64 {
     if fair == 0 {
         return if held == 0 { 0 } else { 10_000 };
@@ -474,7 +479,7 @@ mod tests {
         let plan = preview(&before, &after, |_| 7);
         assert_eq!(plan.replicas, plan.replicas_least);
         assert_eq!(plan.bytes, plan.replicas * 7);
-        // A fifth of 1,536 copies.
+        // The fifth node receives about a fifth of the 1,536 replicas (512 partitions with 3 each).
         assert!((300..=310).contains(&plan.replicas), "{}", plan.replicas);
         assert_eq!(plan.busiest_node_bytes, plan.bytes);
         let (ins, outs): (u64, u64) = plan.disks.iter().fold((0, 0), |sum, disk| {
@@ -539,7 +544,8 @@ mod tests {
         let plan = preview(&before, &after, |_| 1);
         assert_eq!((plan.before.zones, plan.after.zones), (3, 2));
         assert_eq!((plan.after.nodes, plan.after.zones_possible), (3, 2));
-        // A node is out, and only one disk can take its partitions. Those that are already on that disk stay incomplete.
+        // A node is marked out, and only one disk can take over its replicas. Partitions that already have a replica on that disk
+        // cannot put a second one there, so they stay incomplete.
         let mut lost = layout(3, 3, 3, 64);
         lost.nodes[0].standing = NodeStanding::Out;
         set_weights(&mut lost, 1, 0);

@@ -1,7 +1,7 @@
 //! Pools: partitions whose chunks are erasure-coded (docs/internals/design/erasure-coding.md).
 //!
-//! A pool's code never changes, and its number is never reused, because the ids of its chunks name it. A storage class changes
-//! its code by pointing to another pool. The old one stays until it is empty.
+//! Chunk ids contain their pool's number. So a pool's erasure code never changes, and its number is never reused. A storage class
+//! changes its code by pointing to another pool. The old one stays until it is empty.
 
 use crate::class::{self, ClassName};
 use crate::code::Code;
@@ -30,7 +30,7 @@ pub use remove::remove_empty;
 pub struct PoolId(pub u8);
 
 impl PoolId {
-    /// The pool that the id of a chunk or of a fragment names.
+    /// Returns the erasure-coded pool whose number is encoded in a chunk or fragment id, or `None` for a replicated chunk.
     #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
         PieceId::parse(id).map(|id| Self(id.pool()))
@@ -43,14 +43,14 @@ impl PoolId {
     }
 }
 
-/// A pool in the layout. Only its zones and its state ever change.
+/// A pool: a group of partitions whose chunks all use one erasure code. Only `zones` and `state` ever change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Pool {
     /// The pool's number.
     pub id: PoolId,
     /// The class that the pool was created for; `None` for `STANDARD`.
     pub class: Option<ClassName>,
-    /// The pool's code.
+    /// The pool's erasure code.
     pub code: Code,
     /// The zones that may hold the pool's chunks, sorted. An empty list allows all zones.
     pub zones: Vec<String>,
@@ -58,7 +58,8 @@ pub struct Pool {
     pub first: u32,
     /// How many partitions the pool has.
     pub partitions: u32,
-    /// The layout version that created the pool's partitions. Members that joined then begin empty.
+    /// The layout version that created the pool's partitions. Disks that joined in that version had nothing to copy, and started
+    /// empty.
     pub since: Epoch,
     /// Whether the pool is still in use.
     pub state: PoolState,
@@ -71,9 +72,11 @@ pub enum PoolState {
     Current,
     /// New chunks go elsewhere. Writes that have already begun may finish.
     Retired,
-    /// The pool was seen empty, and no more writes are acknowledged in it.
+    /// The pool is about to be removed, because its disks reported it empty. No more writes are acknowledged in it, but a late
+    /// write may have arrived, so the disks must confirm that it is empty.
     Closed,
-    /// The pool was still empty after it was closed. Its rows have no members.
+    /// The pool has been removed: it holds no data, and its partitions are assigned to no disks. Its entry remains so that its
+    /// number is never reused.
     Dropped,
 }
 
@@ -107,19 +110,19 @@ pub enum ChunkHome {
     Standard,
     /// The replicated partitions of a class.
     Class(ClassName),
-    /// A pool.
+    /// The partitions of an erasure-coded pool.
     Pool(PoolId),
 }
 
 impl ChunkHome {
-    /// The home that a chunk's id names.
+    /// Returns the group of partitions that stores a chunk, as encoded in the chunk's id.
     #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Self {
         let class = || ClassName::of_chunk(id).map_or(Self::Standard, Self::Class);
         PoolId::of_chunk(id).map_or_else(class, Self::Pool)
     }
 
-    /// Turns random bytes into the id of a chunk with this home.
+    /// Builds, from random bytes, the id of a chunk that belongs in this group of partitions.
     #[must_use]
     pub fn chunk_id(self, random: [u8; 16]) -> [u8; 16] {
         match self {
@@ -131,8 +134,8 @@ impl ChunkHome {
 }
 
 impl Layout {
-    /// Returns where the new chunks of a class go. Pass `None` for `STANDARD`. A class without its own code or rule follows
-    /// `STANDARD`.
+    /// Returns where the new chunks of a class go. Pass `None` for `STANDARD`. A class that has no erasure code or replication
+    /// rule of its own is stored like `STANDARD`.
     #[must_use]
     pub fn home_for(&self, class: Option<ClassName>) -> ChunkHome {
         let is_current = |pool: &&Pool| pool.class == class && pool.state == PoolState::Current;
@@ -145,7 +148,7 @@ impl Layout {
         }
     }
 
-    /// The code of new `STANDARD` chunks; `None` if they are replicated.
+    /// The erasure code of new `STANDARD` chunks; `None` if they are replicated.
     #[must_use]
     pub fn standard_code(&self) -> Option<Code> {
         match self.home_for(None) {
@@ -181,13 +184,13 @@ impl Layout {
         self.pool(PoolId::of_chunk(id)?)
     }
 
-    /// A partition's code; `None` if it is replicated.
+    /// Returns a partition's erasure code, or `None` if the partition is replicated.
     #[must_use]
     pub fn code_of(&self, partition: PartitionId) -> Option<Code> {
         Some(self.pool_of(partition)?.code)
     }
 
-    /// Returns how many of a partition's `members` are needed to rebuild the others: a majority, or k if it is coded. If
+    /// Returns how many of a partition's `members` are needed to rebuild the others: a majority, or k with a k+m erasure code. If
     /// `unsafe-recover` left a coded partition with fewer than k members, all of them are needed.
     pub fn sources_min(&self, partition: PartitionId, members: &[Member]) -> usize {
         self.code_of(partition)

@@ -1,8 +1,8 @@
 //! Quorums: a majority, or a majority of each of two sets while a partition moves (docs/internals/design/placement.md and
 //! register.md).
 //!
-//! Replies are counted once per replica, separately in each *half*: the old members and the new ones. Everything that the design
-//! calls a "majority" goes through [`Tally`].
+//! Each replica's reply counts once. During a move, the old and the new members (the two *halves*) are counted separately.
+//! Everything that the design calls a "majority" goes through [`Tally`].
 
 use crate::id::{DiskId, Epoch};
 use alloc::vec::Vec;
@@ -17,7 +17,8 @@ pub struct Replica {
     pub joined: Epoch,
 }
 
-/// Who must agree, in one epoch of one partition.
+/// Says which replicas of a partition form a quorum: a majority of its members or, during a move, of both the old and the new
+/// members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumRule {
     old: Vec<Replica>,
@@ -36,7 +37,7 @@ pub enum Verdict {
 }
 
 impl QuorumRule {
-    /// A majority of one set. A replica that is named twice is one member.
+    /// Creates the rule for a partition that is not moving: a majority of `members`. Duplicates count once.
     #[must_use]
     pub fn stable(members: Vec<Replica>) -> Self {
         Self {
@@ -66,7 +67,7 @@ impl QuorumRule {
         members
     }
 
-    /// Whether a replica may be counted at all.
+    /// Whether `replica` is one of the old or new members, so that its vote counts.
     #[must_use]
     pub fn contains(&self, replica: Replica) -> bool {
         self.old.contains(&replica) || self.new.iter().flatten().any(|other| *other == replica)
@@ -94,11 +95,11 @@ impl QuorumRule {
         })
     }
 
-    /// Whether a value may have been chosen, if only the members that satisfy `may` can have accepted it. During a move, only the
-    /// old members count, because they may have chosen it before the move began.
+    /// Whether a majority may have accepted some value. `may` says whether a given member may have accepted it. During a move,
+    /// only the old members count, because they alone may have chosen the value before the move began.
     ///
-    /// `full` is the number of replicas that the partition should have. With fewer members, the answer is always yes: a recovery
-    /// has removed members that may have accepted the value.
+    /// `full` is the number of replicas that the partition should have. If it has fewer, this returns true, because
+    /// `unsafe-recover` has removed members that may have accepted the value.
     #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {
         let count = self.old.iter().filter(|replica| may(**replica)).count();
@@ -129,13 +130,13 @@ fn distinct(members: Vec<Replica>) -> Vec<Replica> {
     kept
 }
 
-/// The smallest size at which any two subsets of `count` members intersect.
+/// Returns the size of a majority of `count` members. Any two sets of that size overlap.
 #[must_use]
 pub const fn majority(count: usize) -> usize {
     count / 2 + 1
 }
 
-/// Counts yes and no under a rule. A replica counts once; one outside the rule never does.
+/// Counts the yes and no votes of a partition's replicas. Repeated votes, and votes from non-members, are ignored.
 #[derive(Clone, Debug)]
 pub struct Tally {
     rule: QuorumRule,

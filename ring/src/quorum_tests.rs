@@ -1,4 +1,4 @@
-//! Tests of the quorum rules: a table that a person can read, and what holds for all rules.
+//! Tests of the quorum rules: the examples in `testdata/quorum.txt`, and properties that every rule must have.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;

@@ -1,5 +1,5 @@
-//! A rate limiter (token bucket). Each amount queues behind the earlier ones, and is paid off at the current rate: a new rate
-//! applies to everything that is waiting.
+//! A rate limiter (token bucket). Callers request amounts, such as bytes, and wait in order until the rate allows them. A change
+//! of the rate also applies to callers that are already waiting.
 //!
 //! The caller passes in the time, as elapsed since any fixed moment.
 
@@ -15,8 +15,8 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Creates a rate of `per_second`, but at least 1. After an idle period, the allowance for the duration `burst` may be used
-    /// at once.
+    /// Creates a rate of `per_second` units per second, but at least 1. After an idle period, up to `burst` worth of units may be
+    /// used at once.
     #[must_use]
     pub fn new(per_second: u64, burst: Duration) -> Self {
         Self {
@@ -38,9 +38,9 @@ pub struct Turn(u128);
 /// The state of a rate limiter. All amounts are in billionths of a unit, so that nothing is rounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Meter {
-    /// The total ever taken.
+    /// The sum of all amounts requested so far.
     taken: u128,
-    /// The part of `taken` that the elapsed time has paid off.
+    /// The part of `taken` that the rate has allowed so far.
     paid: u128,
     /// When `paid` was last updated.
     at: Duration,
@@ -55,7 +55,7 @@ impl Meter {
         Turn(self.taken)
     }
 
-    /// How much longer a turn has to wait.
+    /// Returns how much longer the caller that got `turn` from `take` has to wait.
     pub fn wait(&mut self, turn: Turn, rate: Rate, now: Duration) -> Duration {
         self.pay_off(rate, now);
         let allowed = self.paid.saturating_add(rate.passes_in(rate.burst));

@@ -1,15 +1,16 @@
-//! How `unsafe-recover` transforms a layout (docs/internals/design/layout.md). The result is the first layout of a new era, in
-//! which the surviving replicas continue with the data they have.
+//! How `unsafe-recover` transforms a layout (docs/internals/design/layout.md). An operator runs this *recovery* after a majority
+//! is lost. It begins a new *era*, in which the surviving replicas continue with the data they have.
 //!
 //! Only an operator decides that something is lost; this module never does. Partitions that still have a majority stay as they
 //! are, and ordinary moves replace their lost members. A partition without a majority continues with at most two survivors, so
 //! that every quorum includes all of them. Reads then see what either one holds, and settle differences as usual. A partition
 //! with no survivors starts empty.
 //!
-//! A coded row keeps every survivor in its slot, however few there are, and ordinary moves fill the other slots.
+//! An erasure-coded partition keeps all its surviving disks in their positions, however few there are. Ordinary moves replace the
+//! others.
 //!
-//! Each era's versions are above those of all earlier eras, whatever an old member decided without the survivors' knowledge. So
-//! a version, or a row's epoch, is enough to tell older from newer.
+//! Layout versions jump ahead in each era, beyond any that the lost nodes could have reached on their own. So comparing versions,
+//! or partitions' epochs, is enough to tell older from newer, even across eras.
 
 use crate::assign::desired_rows;
 use crate::control::ControlSets;
@@ -24,12 +25,14 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// How many versions an era has room for.
+/// The number of layout versions reserved for each era. Every run of `unsafe-recover` begins a new era, at a multiple of this
+/// number.
 const VERSIONS_OF_AN_ERA: u64 = 1_000_000_000;
-/// The maximum number of members that a partition keeps after losing its majority. With two, every quorum includes all of them.
+/// The maximum number of surviving members that `unsafe-recover` keeps in a partition that lost its majority. A majority of two
+/// is both, so reads see the data of either one.
 const SURVIVORS_MAX: usize = 2;
 
-/// The version of an era's first layout.
+/// Returns the first layout version of `era`. A cluster starts in era 0, and each `unsafe-recover` begins a higher one.
 #[must_use]
 pub fn first_version(era: Era) -> u64 {
     match era.0 {
@@ -38,8 +41,8 @@ pub fn first_version(era: Era) -> u64 {
     }
 }
 
-/// Whether the recovery that began `era` was the last to change this row. Returns false after a restore from backups, in which
-/// members merge the copies of all disks.
+/// Whether a partition's members were last changed by the run of `unsafe-recover` that began `era`. Returns false if a restore
+/// from backups set them, because such members merge the data of all backups instead.
 #[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
     let is_merged = row.deciders().iter().any(|it| merges(it.joined));
@@ -48,15 +51,17 @@ pub fn is_recovered(era: Era, row: &Row) -> bool {
 
 /// Whether a replica that has never voted may start without first copying state from the other members.
 ///
-/// This is true for a voter that a recovery placed, whereas a move makes a member a voter only after it has copied. It stays true
-/// if a move or another recovery begins before the replica has started, because neither can proceed without its vote.
+/// Normally a replica must copy the partition before it votes. The exception is a replica that `unsafe-recover` made a voter
+/// directly. The exception holds even if a move or another recovery begins before that replica has started, because neither can
+/// proceed without its vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
-    // The first version of the era in which the row last changed.
+    // Round the partition's epoch down to the version that the preceding `unsafe-recover` created. This is 0 if there was none.
     let first = Epoch(row.epoch.0 - row.epoch.0 % VERSIONS_OF_AN_ERA);
     let is_this = |member: &Member| {
         let entry = layout.disks.get(usize::from(member.disk));
-        // Exclude a replica that was given up. Its disk may be an old copy, which has voted but does not remember it.
+        // Exclude a replica whose data is no longer trusted. Its disk may have been rolled back to a backup, and have forgotten
+        // that it voted.
         member.joined == replica.joined
             && entry.is_some_and(|entry| entry.id == replica.disk && member.joined > entry.given_up)
     };
@@ -64,30 +69,33 @@ pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     is_placed && !merges(replica.joined) && row.deciders().iter().any(is_this)
 }
 
-/// Returns the join epoch that tells a member to start empty. `version` is the first version of the recovery's era.
+/// Returns the value of `Member::joined` that tells a member to start empty. `version` is the layout version that the recovery
+/// creates.
 const fn joins_empty(version: u64) -> Epoch {
     Epoch(version)
 }
 
-/// Returns the join epoch that tells a member to continue with the data on its disk, although its earlier replica lost its vote.
-/// No layout has this version, so it cannot be mistaken for an ordinary join.
+/// Returns the value of `Member::joined` that tells a disk to rejoin with the data that it has, although it had been barred from
+/// voting. `version` is the layout version that the recovery creates. No layout has the version just before it, so the value
+/// cannot be mistaken for an ordinary join.
 const fn joins_with_own_data(version: u64) -> Epoch {
     Epoch(version - 1)
 }
 
-/// Whether a member that a recovery has put into a row starts empty, because no replica was left to copy from.
+/// Whether `joined` marks a member that `unsafe-recover` added to a partition with no surviving replica. Such a member has
+/// nothing to copy, and starts empty.
 #[must_use]
 pub fn begins_empty(joined: Epoch) -> bool {
     joined > Epoch(0) && joined.0.is_multiple_of(VERSIONS_OF_AN_ERA)
 }
 
-/// Whether a recovery has given up a member's disk.
+/// Whether `unsafe-recover` has declared this member's disk permanently lost.
 pub(crate) fn is_given_up(layout: &Layout, member: &Member) -> bool {
     let disk = layout.disks.get(usize::from(member.disk));
     disk.is_some_and(|disk| disk.standing == DiskStanding::Out && begins_empty(disk.given_up))
 }
 
-/// The nodes and disks that a recovery gives up for good.
+/// The nodes and disks that an operator declares permanently lost in `unsafe-recover`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     /// Nodes, with all their disks.
@@ -99,46 +107,47 @@ pub struct Loss {
     pub unwell: BTreeSet<(PartitionId, Replica)>,
 }
 
-/// What the remaining nodes report about their role in the control register.
+/// What the surviving nodes report about their ability to vote on layout changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Deciders {
-    /// Nodes that cannot vote: they have lost their promises, or have accepted a recovery.
+    /// Nodes that cannot vote, because they have lost their Paxos state or have already agreed to a run of `unsafe-recover`.
     pub aside: BTreeSet<NodeId>,
-    /// The control sets of layouts that some node has accepted, but that are not known to be chosen. Nothing can be decided
-    /// without a majority of each.
+    /// The voters (control sets) of each unfinished layout proposal: one that some node has accepted, but that is not known to be
+    /// chosen. No layout change can succeed without a majority of each of these sets.
     pub awaited: Vec<Vec<NodeId>>,
 }
 
 /// What a recovery does with a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// A majority is left, or k members of a coded partition: only the lost members are replaced.
+    /// Enough members survive: a majority, or k with a k+m erasure code. Ordinary repair replaces the lost ones.
     Untouched,
     /// The partition was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
     TurnedBack,
-    /// This many replicas continue although they were not a majority. Any writes that they missed are lost.
+    /// The partition lost its majority, and continues with the surviving replicas. The field is their number. Writes that they
+    /// all missed are lost.
     Survivors(usize),
-    /// The partition was moving, and no old member is left: this many new members continue, which were still copying. What they
-    /// had not received is lost, perhaps everything.
+    /// The partition was moving and lost all its old members, so it continues with new members that had not finished copying. The
+    /// field is their number. Data that they had not received is lost, perhaps all of it.
     Newcomers(usize),
     /// No replica is left: the partition starts empty.
     Empty,
-    /// The partition is coded, and only this many members are left, fewer than k. Chunks without a whole copy on one of them are
-    /// lost.
+    /// The partition is erasure-coded, and too few members survive to decode a chunk. The field is their number. A chunk is lost
+    /// unless one of them stores it whole.
     Fragments(usize),
 }
 
-/// A computed recovery.
+/// The planned result of `unsafe-recover`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovery {
-    /// The first layout of the new era.
+    /// The layout with which the cluster continues.
     pub layout: Layout,
     /// What becomes of each partition.
     pub fates: Vec<Fate>,
 }
 
 impl Loss {
-    /// Whether a node is given up.
+    /// Whether `node` is among the lost nodes.
     #[must_use]
     pub fn takes_node(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
@@ -154,8 +163,8 @@ impl Loss {
             || node.is_none_or(|node| self.nodes.contains(&node.id))
     }
 
-    /// Whether the control register can still decide: in each of the layout's control sets, and in each awaited set, a majority
-    /// is left and may vote.
+    /// Whether the layout can be changed by a normal vote despite this loss. That needs a majority that survives and may vote, in
+    /// each of the layout's control sets and in each set of `deciders.awaited`.
     #[must_use]
     pub fn leaves_control(&self, layout: &Layout, deciders: &Deciders) -> bool {
         let mut sets = ControlSets::of(layout);
@@ -167,8 +176,8 @@ impl Loss {
     }
 }
 
-/// Suggests a control set from the nodes that remain after `loss`. It is as large as the previous set if possible. Previous
-/// members are preferred, and then nodes in zones that the set does not cover yet.
+/// Suggests a control set (the nodes that vote on layout changes) from the nodes that remain after `loss`. It is as large as the
+/// previous set if possible. Previous members are preferred, and then nodes in zones that the set does not cover yet.
 ///
 /// # Errors
 /// No node is left.
@@ -204,8 +213,8 @@ pub fn suggest_control(layout: &Layout, loss: &Loss) -> Result<Vec<NodeId>, Layo
     Ok(chosen)
 }
 
-/// Computes a recovery: the layout of `era` in which `loss` is given up. `control` is the new control set if the old one has lost
-/// its majority, and `None` otherwise.
+/// Computes the layout with which the cluster continues without the nodes and disks in `loss`. It is the first layout of `era`.
+/// If the nodes that vote on layout changes have lost their majority, `control` names their replacements. Otherwise it is `None`.
 ///
 /// # Errors
 /// A message for the operator if the era is not newer, `loss` names an unknown node or disk, the control set is invalid, or no
@@ -234,7 +243,8 @@ pub fn recover(
     let mut next = layout.clone();
     next.era = era;
     next.version = version;
-    // Shrunken partitions regain their replicas by moves that do not count as repairs, so a pause would block them.
+    // Resume balancing. A partition that is cut down to its survivors regains its replicas by ordinary moves, not by repairs, so
+    // a pause would leave it short.
     next.is_balancing_paused = false;
     for node in &mut next.nodes {
         if loss.takes_node(node.id) {
@@ -262,7 +272,8 @@ pub fn recover(
         }
         match fate {
             Fate::Empty => empty.push(at),
-            // Forget the survivors' boot ids, so that each disk is accepted at its next start even if it is an old copy.
+            // Clear the survivors' boot ids, which serve to detect a disk that was rolled back to a backup. Each survivor must be
+            // accepted at its next start even in that case.
             Fate::Survivors(_) | Fate::Newcomers(_) | Fate::Fragments(_) => {
                 for member in row.holders().filter(|it| !loss.takes_disk(layout, it.disk)) {
                     if let Some(disk) = next.disks.get_mut(usize::from(member.disk)) {
@@ -276,7 +287,7 @@ pub fn recover(
     }
     fill(&mut next, &empty)?;
 
-    // Retire the pools that no longer fit the remaining disks, so that writes work again.
+    // Stop sending new chunks to erasure-coded pools for which too few disks remain, so that writes can succeed.
     for pool in &layout.pools {
         if pool.state == PoolState::Current && !next.has_room_for(pool) {
             crate::pool::retire(&mut next, pool.class);
@@ -337,7 +348,8 @@ fn judge(
             disk: entry.id,
             joined: member.joined,
         };
-        // The layout records that a disk was an old copy, so this does not depend on its node's report.
+        // A replica is unusable if its node reports that, or if the layout already records it, for example because the disk was
+        // rolled back to a backup.
         let has_given_up = member.joined <= entry.given_up;
         has_given_up || loss.unwell.contains(&(PartitionId(number), replica))
     };
@@ -364,13 +376,14 @@ fn judge(
     if has_old {
         return match has_new {
             true => (Fate::Untouched, None),
-            // Anything chosen during the move is also on a majority of the old members.
+            // Reverting loses nothing: every write that succeeded during the move is also on a majority of the old members.
             false => (Fate::TurnedBack, Some(Members::Stable(old.to_vec()))),
         };
     }
 
-    // End the move, even if the new members have a majority. A value chosen during the move may be on none of the surviving old
-    // members, and both finishing and aborting a move rely on the old members alone.
+    // The old members have lost their majority, so stop any move and continue with survivors from both sets. Do so even if the
+    // new members have a majority. A write made during the move may survive only on new members, and finishing or aborting the
+    // move normally would consult only the old ones.
     let is_new = old_left.is_empty() && !new_left.is_empty();
     let mut survivors = old_left;
     for member in new_left {
@@ -379,7 +392,8 @@ fn judge(
         }
     }
     if survivors.is_empty() {
-        // As a last resort, use replicas that have lost their vote. Each rejoins as a new replica, with the data that it has.
+        // As a last resort, use replicas that were barred from voting because they lost state. Each rejoins as a new replica,
+        // with the data that it has.
         for member in old.iter().chain(new).filter(is_there) {
             if !survivors.iter().any(|one| one.disk == member.disk) {
                 survivors.push(Member {
@@ -398,8 +412,8 @@ fn judge(
     }
 }
 
-/// Returns the members of a coded partition, after each old member that satisfies `has_ended` has rejoined as a new replica. It
-/// keeps its slot and its data.
+/// Returns the members of an erasure-coded partition after a recovery. Each old member for which `has_ended` is true rejoins as a
+/// new replica, so that it may vote again. It keeps its position and its data.
 fn renewed(
     old: &[Member],
     new: &[Member],
@@ -424,8 +438,9 @@ fn renewed(
     }
 }
 
-/// Gives rows without survivors new, empty members, placed according to the tables. A storage class that has lost every disk in
-/// its zones gets disks elsewhere: it must not keep the rest of the cluster from recovering.
+/// Assigns new, empty members to the partitions in `empty`, which have no survivors. Placement follows the usual weights and
+/// zones. But a storage class that has lost every disk in its zones gets disks elsewhere, so that it does not block the whole
+/// recovery.
 fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
     if empty.is_empty() {
         return Ok(());

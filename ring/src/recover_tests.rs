@@ -133,7 +133,8 @@ fn a_row_without_anybody_begins_empty_on_disks_that_are_left() {
     assert!(nobody.is_err());
 }
 
-/// Only a recovery brings back a replica that has lost state, and only if no other is left (docs/internals/design/moves.md).
+/// A replica that has lost some of its state may not vote. A recovery lets it continue with its remaining data, but only if the
+/// partition has no other replica left (docs/internals/design/moves.md).
 #[test]
 fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_left() {
     let layout = layout(vec![stable(&[0, 1, 2])]);
@@ -162,7 +163,8 @@ fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_
     assert!(joined > Epoch(7) && !begins_empty(joined), "{joined:?}");
 }
 
-/// The layout records that the disk is an old copy, so its node need not report that.
+/// A disk that was rolled back to a backup does not count as a survivor. The layout's `given_up` field is enough to tell, without
+/// a report from the disk's node.
 #[test]
 fn an_old_copy_of_a_disk_is_no_survivor() {
     let mut layout = layout(vec![stable(&[0, 1, 2])]);
@@ -216,7 +218,7 @@ fn a_new_control_set_is_of_those_left_and_of_a_size_that_decides() {
         ..Deciders::default()
     };
     assert!(decides(&layout, &[3], &aside) && !decides(&layout, &[0], &aside));
-    // The control set of a layout that is accepted but not known to be chosen needs a majority too.
+    // If a layout proposal is unfinished, the voters that it names need a surviving majority too.
     let open = Deciders {
         awaited: vec![vec![id(3), id(4), id(5)]],
         ..Deciders::default()
@@ -236,8 +238,8 @@ fn a_new_control_set_is_of_those_left_and_of_a_size_that_decides() {
     assert!(!decides(&changing, &[3, 4], &all));
 }
 
-/// Tries every loss during a move that replaces one member. If any surviving disk holds a value that was chosen during the move,
-/// then a member of the recovered partition holds it.
+/// Tries every combination of lost disks during a move that replaces one member. If any surviving disk holds a value that was
+/// chosen during the move, then a member of the recovered partition holds it.
 #[test]
 fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     let layout = layout(vec![joint(&[0, 1, 2], &[0, 1, 3])]);
@@ -248,7 +250,7 @@ fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     for gone in 0_u16..15 {
         let nodes: Vec<u16> = (0..4).filter(|bit| gone & (1 << bit) != 0).collect();
         let recovery = recover(&layout, Era(1), &lost(&nodes), None).unwrap();
-        // If the row is still `Joint`, only its old members count: the move copies from them, and an abort returns to them.
+        // If the partition is still moving, only its old members count: the move copies from them, and an abort returns to them.
         let (Members::Stable(going_on) | Members::Joint { old: going_on, .. }) =
             &recovery.layout.rows[0].members;
         for holders in (0_u16..16).filter(|holders| is_chosen(*holders)) {
@@ -264,8 +266,8 @@ fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     }
 }
 
-/// Tries every loss on every kind of row. Each row keeps surviving members, and a row that lost its majority keeps no lost disk
-/// as a voter.
+/// Tries every combination of lost disks on stable and moving partitions. Each partition must end up with surviving members. If
+/// it lost its majority, no lost disk may remain a voter.
 #[test]
 fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
     let kinds = [
@@ -320,7 +322,8 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
         joined: first,
         holders: disks.to_vec(),
     };
-    // The first disk holds a row of time 10, and the second lacks it.
+    // The first disk has a key that was written at time 10, and the second lacks it. `is_doubted` says whether the key may have
+    // been deleted. The sign of that is a higher floor on the second disk, because dropping a tombstone raises the floor.
     for (floors, is_full, joined, is_doubted) in [
         ([5, 20], true, first, true),
         ([5, 9], true, first, false),

@@ -9,33 +9,35 @@ use crate::recover::{Loss, Recovery, begins_empty, recover};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A wildcard for the epoch and the join epoch of a read. The disk answers with whatever it holds, even if it is not a voting
-/// member.
+/// A wildcard that a read can send as the partition's epoch and as the replica's `joined` epoch, to skip the membership checks.
+/// The disk then returns whatever it holds, even if it is not a voting member.
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 
 const START_OF_2026_MS: u64 = 1_767_225_600_000;
 
-/// Returns the lowest era that a restore may begin: the number of minutes since the start of 2026. A backup does not know which
-/// eras were used after it was taken, so the clock supplies a higher one.
+/// Returns the lowest era that a restore from backups may use: the number of minutes since the start of 2026.
+///
+/// The era is a counter that every recovery or restore must raise. A backup cannot know how far it rose after the backup was
+/// taken, so the clock supplies a higher value.
 pub fn earliest_era(now_ms: u64) -> Era {
     let minutes = now_ms.saturating_sub(START_OF_2026_MS) / 60_000;
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
 }
 
-/// Whether a member with this join epoch must merge the copies of all disks before it votes. A restore marks such members with an
-/// epoch two below the first version of its era.
+/// Whether `joined` marks a member that was restored from a backup. Such a member must merge the partition's data from all
+/// restored disks before it votes. The mark is a `joined` value two below the layout version that the restore created.
 pub fn merges(joined: Epoch) -> bool {
     begins_empty(Epoch(joined.0.saturating_add(2)))
 }
 
-/// Whether a restore has placed any of a layout's members.
+/// Whether any partition has a member that was put there by a restore from backups.
 pub fn is_restored(layout: &Layout) -> bool {
     let mut members = layout.rows.iter().flat_map(|row| row.deciders());
     members.any(|member| merges(member.joined))
 }
 
-/// Like [`recover`], with the same errors, but also reverts all moves, and makes every remaining member merge the copies of all
-/// disks.
+/// Computes the layout for a cluster that is restored from backups. Works like [`recover`], with the same errors. It also reverts
+/// all moves, and marks every remaining member as having to merge its partition's data from all restored disks.
 pub fn restore(
     layout: &Layout,
     era: Era,
@@ -64,34 +66,34 @@ pub fn restore(
     Ok(recovery)
 }
 
-/// A partition's membership as one disk knew it at the time of its backup, when that disk was a voting member.
+/// A partition's membership, as recorded in the backup of a disk that was one of its voting members.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PastRow {
     pub epoch: Epoch,
     pub joined: Epoch,
-    /// The members by slot, and then those that were joining.
+    /// The partition's disks in the layout's order, followed by any that a move was adding.
     pub holders: Vec<DiskId>,
 }
 
-/// What one disk knows of a partition.
+/// The state of one partition on one disk that was restored from a backup.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionCopy {
     pub disk: DiskId,
-    /// The epoch at which the disk last joined the partition, or 0 if it never has.
+    /// The layout version at which the disk last joined the partition, or 0 if it never has.
     pub joined: Epoch,
     pub floor: Ballot,
     /// The partition's membership at the time of the backup, or `None` if the disk was not a voting member then.
     pub past: Option<PastRow>,
 }
 
-/// Keeps only the copies of a replicated partition that the merge should read. A former member's copy is dropped if a majority of
-/// the members was backed up after it had left.
+/// Chooses the restored disks from which a replicated partition is merged, and removes the others from `copies`. A disk that had
+/// left the partition is not needed if a majority of the members were backed up after it left.
 pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     let member = |copy: &PartitionCopy| members.iter().find(|it| it.disk == copy.disk);
     let has_merged = |copy: &PartitionCopy| member(copy).is_some_and(|it| it.joined == copy.joined);
     if copies.iter().any(has_merged) {
-        // A member that has merged holds every row, and has already checked for deleted ones. Ignore non-members, which may be
-        // dropping their rows by now.
+        // One member has already finished merging, so it holds every key and has checked which ones were deleted. Skip that
+        // check, and ignore non-members, which may be discarding the partition by now.
         copies.retain(|copy| member(copy).is_some());
         copies.iter_mut().for_each(|copy| copy.past = None);
     }
@@ -106,11 +108,12 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     });
 }
 
-/// Whether a row may have been deleted between the backups of different disks. `held` lists the disks that have the row, with its
-/// ballot on each.
+/// Whether a key that is in some disks' backups may have been deleted before another disk was backed up. `held` lists the disks
+/// that have the key, with its ballot on each.
 ///
-/// Dropping a tombstone leaves only one trace: it raises the disk's floor, the ballot up to which writes are refused. So this
-/// looks for a voting member whose floor is above both the row's ballots and the floors of the disks that still have it.
+/// Once a deleted key's tombstone is dropped, the only trace is a raised floor (the ballot up to which the disk refuses writes).
+/// So the key is suspect if some voting member's floor is higher than all of the key's ballots, and higher than the floor of
+/// every disk that has the key.
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
     let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
     let floors = copies.iter().filter(holds).map(|copy| copy.floor);

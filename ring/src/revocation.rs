@@ -31,7 +31,7 @@ pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     }
 }
 
-/// Revokes the certificate of a node that has left the tables, if the feature level allows it.
+/// Revokes the certificate of a node that was removed from the layout, if the feature level allows it.
 pub(crate) fn note_removal(layout: &mut Layout, node: NodeId) {
     if layout.level >= level::CERTIFICATE_REVOCATION {
         layout.revoked.insert(node);

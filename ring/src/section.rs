@@ -1,5 +1,5 @@
-//! Sections: the runs of partitions that are assigned together. These are the standard partitions, those of each storage class,
-//! and those of each pool.
+//! Splits a layout into sections: ranges of partitions that are placed on disks by the same rules. The standard partitions form
+//! one section, and so does each storage class and each erasure-coded pool.
 
 use crate::class::ClassRule;
 use crate::code::Code;
@@ -11,26 +11,28 @@ use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A run of partitions that are assigned together.
+/// A range of partitions that are placed on disks by the same rules: the standard partitions, or those of one storage class or
+/// erasure-coded pool.
 #[derive(Clone, Debug)]
 pub struct Section<'a> {
     /// Whether these are the standard partitions, a class's or a pool's.
     pub home: ChunkHome,
     /// The number of the section's first partition.
     pub first: u32,
-    /// A layout with only the section's partitions. Its `replicas` is their number of members, and disks outside the section's
-    /// zones have no weight.
+    /// A layout with only the section's partitions. Its `replicas` field is the number of disks per partition, and disks outside
+    /// the section's zones have no weight.
     pub layout: Cow<'a, Layout>,
     /// The section's erasure code, or `None` if its partitions are replicated.
     pub coding: Option<Coding>,
 }
 
-/// A pool's code, and how far apart its fragments must be.
+/// An erasure code, and the failures that chunks stored with it must survive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Coding {
     /// The code.
     pub code: Code,
-    /// The failures that a complete chunk must survive: as many as replicas on the same disks would.
+    /// The failures that a chunk must survive once all its fragments are stored. They equal what replicated data would survive on
+    /// the same disks.
     pub required: Tolerance,
 }
 
@@ -44,7 +46,8 @@ impl Coding {
 }
 
 impl Layout {
-    /// The standard partitions, then those of each class, then those of each pool that is not dropped.
+    /// Returns the groups of partitions that are placed separately: the standard partitions, then each storage class, then each
+    /// erasure-coded pool that has not been dropped.
     pub fn sections(&self) -> impl Iterator<Item = Section<'_>> {
         let classes = self.class_starts().map(|(first, class)| {
             let home = ChunkHome::Class(class.name);
@@ -106,8 +109,8 @@ impl Layout {
         }
     }
 
-    /// Returns a layout with `count` rows from `first` on, in which only disks in `zones` have a weight. An empty `zones` allows
-    /// all.
+    /// Returns a copy of this layout with only `count` partitions, starting at `first`. Disks outside `zones` get weight 0,
+    /// unless `zones` is empty.
     pub(crate) fn restricted(&self, first: u32, count: u32, zones: &[String]) -> Self {
         let allows = |zone: &String| zones.is_empty() || zones.contains(zone);
         let mut disks = self.disks.clone();

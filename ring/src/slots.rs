@@ -1,6 +1,7 @@
-//! The members of a coded partition, and when a chunk counts as stored on them (docs/internals/design/erasure-coding.md).
+//! The members of an erasure-coded partition, and when a chunk counts as stored on them
+//! (docs/internals/design/erasure-coding.md).
 //!
-//! A member's position in its row is its *slot*: it holds the fragments with that index.
+//! A member's position in the partition's list of disks is its *slot*. The member in slot n holds fragment n of every chunk.
 
 use crate::code::Code;
 use crate::id::{DiskId, PartitionId};
@@ -10,7 +11,7 @@ use crate::quorum::Replica;
 use crate::tolerance::{Tolerance, domain_sizes};
 use alloc::vec::Vec;
 
-/// The members of a coded partition, in one epoch.
+/// The disks of an erasure-coded partition, and which fragment of each chunk they hold, according to one layout version.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Slots {
     code: Code,
@@ -20,14 +21,15 @@ pub struct Slots {
     is_closed: bool,
 }
 
-/// A member of a coded partition.
+/// A member of an erasure-coded partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot {
-    /// The index of the member's fragments.
+    /// Which fragment of each chunk this member holds.
     pub index: u8,
     /// The member's identity.
     pub replica: Replica,
-    /// Whether the member still counts: neither its disk nor its node is out, and its replica has not been given up.
+    /// Whether the member is in service: neither its disk nor its node is marked out, and its data has not been declared
+    /// untrustworthy.
     pub takes_part: bool,
     node: usize,
     /// Identifies the member's zone, by the index of the first slot in that zone.
@@ -37,7 +39,7 @@ pub struct Slot {
 /// What a member has durably stored of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Held {
-    /// A whole copy.
+    /// The whole chunk, not split into fragments.
     Whole,
     /// The fragment with this index.
     Fragment(u8),
@@ -47,13 +49,14 @@ pub enum Held {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct SlotSet {
     slots: Vec<Slot>,
-    /// The failures that an acknowledged chunk must survive. These are as many disks, nodes and zones as a replicated partition
-    /// can lose replicas, but no more than a chunk with all its fragments survives.
+    /// The failures that a chunk must be able to survive before its write is acknowledged. With 3 replicas in the cluster, that
+    /// is one disk, node or zone, and with 5 it is two. Each number is capped at what the chunk would survive with all its
+    /// fragments stored.
     promised: Tolerance,
 }
 
 impl Layout {
-    /// The members of a coded partition; `None` if it is replicated, or does not exist.
+    /// The members of an erasure-coded partition; `None` if it is replicated, or does not exist.
     #[must_use]
     pub fn slots(&self, partition: PartitionId) -> Option<Slots> {
         let pool = self.pool_of(partition)?;
@@ -85,19 +88,20 @@ impl Layout {
 }
 
 impl Slots {
-    /// The partition's code.
+    /// The partition's erasure code.
     #[must_use]
     pub const fn code(&self) -> Code {
         self.code
     }
 
-    /// The members by index: the old ones if the partition is moving.
+    /// Returns the members, ordered by fragment index. If the partition is moving, these are the members from before the move.
     #[must_use]
     pub fn old(&self) -> &[Slot] {
         &self.old.slots
     }
 
-    /// The members by index: the new ones if the partition is moving.
+    /// Returns the members, ordered by fragment index. If the partition is moving, these are the members that it will have
+    /// afterwards.
     #[must_use]
     pub fn wanted(&self) -> &[Slot] {
         &self.new.as_ref().unwrap_or(&self.old).slots
@@ -110,7 +114,7 @@ impl Slots {
         self.old().iter().chain(replaced.map(|(_, new)| new))
     }
 
-    /// The index of a disk's fragments; `None` if it is not a member.
+    /// Returns which fragment of each chunk `disk` holds, or `None` if it is not a member.
     #[must_use]
     pub fn index_of(&self, disk: DiskId) -> Option<u8> {
         Some(self.all().find(|slot| slot.replica.disk == disk)?.index)
@@ -128,22 +132,26 @@ impl Slots {
         self.is_closed
     }
 
-    /// Returns how many old members must answer a new member that copies the partition: k, unless a recovery left fewer.
+    /// Returns how many old members a new member must reach in order to copy the partition. This is k, the number of fragments
+    /// needed to decode a chunk, unless `unsafe-recover` left fewer members.
     #[must_use]
     pub const fn sources_min(&self) -> usize {
         self.sources_min
     }
 
-    /// Whether the pieces in `held` are enough to acknowledge a chunk. A whole copy or k fragments must remain after any failures
-    /// that the partition promises to survive. During a move, this must hold for both the old and the new members. A fragment
-    /// counts only on the member whose slot has its index.
+    /// Whether enough of a chunk is stored to acknowledge its write. `held` lists what each member has stored.
+    ///
+    /// After any failures that the partition must survive, the chunk must remain readable: either whole on one disk, or from k
+    /// fragments. During a move, this must be true of both the old and the new members. Fragment n counts only if member number n
+    /// holds it.
     #[must_use]
     pub fn is_stored(&self, held: &[(Replica, Held)]) -> bool {
         let stores = |set: &SlotSet| set.stores(self.code, held);
         stores(&self.old) && self.new.as_ref().is_none_or(stores)
     }
 
-    /// Whether a stored chunk can have all of its pieces on the old members that satisfy `is_such`.
+    /// Whether an acknowledged chunk could exist solely on the members that satisfy `is_such`. During a move, only the old
+    /// members are considered.
     pub(crate) fn may_be_only_on(&self, is_such: impl Fn(&Slot) -> bool) -> bool {
         let such = self.old().iter().filter(|slot| is_such(slot));
         let held: Vec<_> = such.map(|slot| (slot.replica, Held::Whole)).collect();
@@ -180,7 +188,8 @@ impl SlotSet {
             |slot: &&Slot| held.contains(&(slot.replica, Held::Fragment(slot.index)));
         let wholes: Vec<_> = self.slots.iter().filter(has_whole).collect();
         let fragments: Vec<_> = self.slots.iter().filter(has_fragment).collect();
-        // The worst loss takes every whole copy, and then the domains with the most fragments.
+        // Assume the worst case. The failures first hit every disk, node or zone that has the whole chunk, and then those with
+        // the most fragments.
         let survives = |failures: usize, domain: fn(&Slot) -> usize| {
             let lost = || wholes.iter().map(|slot| domain(slot));
             let Some(failures) = failures.checked_sub(domain_sizes(lost()).len()) else {

@@ -13,14 +13,14 @@ use alloc::vec::Vec;
 pub struct DiskSpace {
     /// Bytes free in the disk's file system.
     pub free_bytes: u64,
-    /// Bytes of records that nothing needs any more.
+    /// The bytes of obsolete log records, which compaction can reclaim.
     pub garbage_bytes: u64,
-    /// The disk refuses clients' bodies when fewer bytes than this are free. Repairs may use half of this reserve.
+    /// The disk refuses object data from clients when fewer bytes than this are free. Repairs may use half of this reserve.
     pub reserve_bytes: u64,
 }
 
 impl DiskSpace {
-    /// A disk that hangs, is missing or takes no writes.
+    /// The value for a disk that hangs, is missing or accepts no writes. It counts as completely full.
     pub const UNUSABLE: Self = Self {
         free_bytes: 0,
         garbage_bytes: 0,
@@ -50,8 +50,8 @@ impl DiskSpace {
         }
     }
 
-    /// Estimates the free bytes after compaction. Only three quarters of the garbage count, because compaction skips segments
-    /// that have little.
+    /// Estimates the free bytes after compaction. Only three quarters of the garbage count, because compaction skips log segments
+    /// that contain little garbage.
     const fn compacted_bytes(self) -> u64 {
         self.free_bytes.saturating_add(self.garbage_bytes / 4 * 3)
     }
@@ -62,20 +62,20 @@ impl DiskSpace {
 pub struct DiskReport {
     /// The disk's space.
     pub space: DiskSpace,
-    /// The size of all live records on the disk, if known.
+    /// The total size of the log records that are still in use on the disk, if known.
     pub live_bytes: Option<u64>,
     /// The live bytes of each partition that is not empty, or `None` if the disk has not counted them.
     pub partition_bytes: Option<BTreeMap<PartitionId, u64>>,
 }
 
-/// The space of a cluster. By default, every disk is unlimited and every partition empty.
+/// The free space of each disk and the size of each partition. By default, every disk is unlimited and every partition is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Space {
     disks: BTreeMap<DiskId, DiskSpace>,
     /// The size of one member's data, indexed by partition.
     partition_bytes: Vec<u64>,
-    /// The least space that any move needs. If sizes are estimates, which may be too low for some partitions, this is the average
-    /// partition's size. Otherwise it is 0.
+    /// The minimum size to assume for a partition that is about to move. It is 0 if exact sizes are known. Otherwise it is the
+    /// average partition's size, as a guard against estimates that are too low.
     pub(crate) needed_min_bytes: u64,
     /// Whether partitions are assumed not to grow during a move, as in a preview.
     is_frozen: bool,
@@ -91,7 +91,8 @@ impl Space {
         let sizes = (0..layout.partition_count()).map(PartitionId).map(|id| {
             let Some(row) = layout.row(id) else { return 0 };
             counted_bytes(layout, &by_index, id, row.deciders()).unwrap_or_else(|| {
-                // If all members are gone, the partition cannot move, so its estimate needs no safety margin.
+                // This size is only an estimate, so turn on the safety margin for moves. Skip that if none of the partition's
+                // disks reports, because the partition then cannot move anyway.
                 if row.deciders().iter().any(|it| is_live(&by_index, it)) {
                     needed_min_bytes = estimate.mean_bytes;
                 }
@@ -124,20 +125,21 @@ impl Space {
         with_overhead(self.bytes_of(partition).max(self.needed_min_bytes))
     }
 
-    /// Returns the space that a new member needs if the partition's estimated size is right. A move with no better destination
-    /// starts on this figure, and is reverted if the disk fills up.
+    /// Like `needed_bytes`, but without the margin for a wrong estimate. If there is no better destination, a move may start with
+    /// only this much space, and is reverted if the disk fills up.
     pub(crate) fn likely_bytes(&self, partition: PartitionId) -> u64 {
         with_overhead(self.bytes_of(partition))
     }
 
-    /// The room that is set aside for a move under way. It is twice the need, because partitions grow, and a disk copies many at
-    /// once: if it filled up, none of them would be complete.
+    /// Returns the space to set aside on the destination disk while a partition moves. Except in previews, this is twice
+    /// `needed_bytes`, because partitions grow. A disk receives many partitions at once, so running out of space would leave all
+    /// of them incomplete.
     pub(crate) fn committed_bytes(&self, partition: PartitionId) -> u64 {
         let factor = if self.is_frozen { 1 } else { 2 };
         self.needed_bytes(partition).saturating_mul(factor)
     }
 
-    /// The same space, for simulating moves while nothing is written.
+    /// Returns a clone that assumes that partitions do not grow while they move, for previews.
     pub(crate) fn frozen(&self) -> Self {
         Self {
             is_frozen: true,
@@ -157,7 +159,7 @@ impl Space {
     }
 }
 
-/// Adds a sixteenth to the size of records, for padding and the index.
+/// Returns `bytes` plus one sixteenth, to allow for padding and the disk's index.
 fn with_overhead(bytes: u64) -> u64 {
     bytes.saturating_add(bytes / 16)
 }
@@ -170,8 +172,9 @@ fn is_live(reports: &[Option<&DiskReport>], member: &Member) -> bool {
     report_of(reports, member).is_some_and(|it| it.live_bytes.is_some())
 }
 
-/// Returns a partition's size per member, if any member has counted it. For replicas this is the largest count, because some may
-/// lag. For a pool it is the mean, because some members also hold whole copies.
+/// Returns the bytes that a partition takes on one disk, or `None` if no member has reported that. For a replicated partition
+/// this is the largest reported size, because some replicas may lag. For an erasure-coded one it is the mean, because some
+/// members hold whole chunks besides their fragments.
 fn counted_bytes(
     layout: &Layout,
     reports: &[Option<&DiskReport>],
@@ -189,14 +192,16 @@ fn counted_bytes(
     counts.fold(0, u64::saturating_add).checked_div(members)
 }
 
-/// Partition sizes, derived from the disks' totals. If `STANDARD` has a code, nearly all bytes are in its pools.
+/// Partition sizes, estimated from each disk's total usage. If the `STANDARD` class is erasure-coded, its partitions hold nearly
+/// all bytes, so they get a separate estimate (`pooled_bytes`).
 struct SizeEstimate {
     mean_bytes: u64,
     pooled_bytes: u64,
     other_bytes: u64,
 }
 
-/// One disk's live bytes, and how many partitions of each kind they belong to.
+/// One disk's bytes in use and its numbers of partitions. `pooled` counts the erasure-coded partitions of `STANDARD`, and
+/// `others` the rest.
 #[derive(Clone, Copy, Default)]
 struct Holding {
     bytes: u64,
@@ -224,7 +229,8 @@ impl SizeEstimate {
         let known: Vec<Holding> = known.collect();
         let sum = |of: &dyn Fn(&Holding) -> u64| known.iter().map(of).fold(0, u64::saturating_add);
 
-        // Take the median over the disks as the size of a pool's partition. The other partitions share the bytes that remain.
+        // Estimate the size of an erasure-coded partition: divide each disk's bytes by its number of such partitions, and take
+        // the median. The remaining bytes are split evenly among the other partitions.
         let ratios = known
             .iter()
             .filter_map(|it| it.bytes.checked_div(it.pooled));

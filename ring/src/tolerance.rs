@@ -8,16 +8,17 @@ use alloc::vec::Vec;
 /// How many disks, or nodes, or zones may fail in the worst case without making data unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tolerance {
-    /// Failed disks.
+    /// How many disks may fail.
     pub disks: usize,
-    /// Failed nodes.
+    /// How many nodes may fail.
     pub nodes: usize,
-    /// Failed zones.
+    /// How many zones may fail.
     pub zones: usize,
 }
 
 impl Tolerance {
-    /// The tolerance of `members` if `needed` of them must be left. All zero if there are too few already.
+    /// Returns how many disks, nodes or zones can fail while at least `needed` of `members` remain. All three are zero if there
+    /// are already too few members.
     pub(crate) fn of(layout: &Layout, members: &[Member], needed: usize) -> Self {
         let spare = members.len().saturating_sub(needed);
         let domains = || members.iter().map(|member| layout.domains_of(member));
@@ -100,7 +101,8 @@ impl Layout {
     }
 }
 
-/// How many zones a control set of `size` nodes can lose, given the zones of its members that are up.
+/// Returns how many zones can fail before the `size` nodes that vote on layout changes lose their majority. `zones` yields the
+/// zone of each such node that is up.
 pub fn control_zones<'a>(size: usize, zones: impl Iterator<Item = &'a str> + Clone) -> usize {
     domains_within(zones.clone().count().saturating_sub(majority(size)), zones)
 }
@@ -115,7 +117,7 @@ fn domains_within<D: Ord>(spare: usize, domains: impl Iterator<Item = D>) -> usi
     lost.take_while(|lost| *lost <= spare).count()
 }
 
-/// How often each domain occurs, the most frequent first.
+/// Counts how often each node or zone occurs in `domains`, and returns the counts in descending order.
 pub(crate) fn domain_sizes<D: Ord>(domains: impl Iterator<Item = D>) -> Vec<usize> {
     let mut domains: Vec<D> = domains.collect();
     domains.sort_unstable();

@@ -75,7 +75,8 @@ impl Topology {
         Ok(())
     }
 
-    /// A control set of up to `count` nodes (rounded down to 1, 3 or 5), taken from as many zones as there are.
+    /// Suggests up to `count` nodes to vote on layout changes, spread over as many zones as possible. Their number is rounded
+    /// down to 1, 3 or 5.
     #[must_use]
     pub fn suggest_control(nodes: &[NodeSpec], count: usize) -> Vec<NodeId> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();

@@ -1,13 +1,17 @@
 //! Starts the next moves of partitions, towards the placement that the layout's weights and zones call for.
 //!
-//! A limited number of rows at a time become `Joint` (moving). Each step is safe for two reasons. Members that stay keep their
-//! join epoch, so they remain the same replicas. And while a row is `Joint`, every chosen value is on a majority of its old
-//! members. So a moving row's new members may be replaced as long as its old ones stay the same. That equals reverting the move
-//! and starting another, in one version.
+//! A moving partition has an old and a new set of members, and its row in the layout is `Joint`. Only a limited number of
+//! partitions move at a time.
 //!
-//! Repairs start first: they replace a member whose disk or node is out, or that lost its state. Among them, rows with the fewest
-//! members to spare come first. Next come an operator's changes (the number of replicas, drained disks, failure domains), and
-//! last balancing. A move starts only if its partition fits on the new disk. A move that cannot advance is reverted.
+//! Each step is safe for two reasons. First, a disk that stays keeps its join epoch, so it remains the same replica. Second,
+//! every write that succeeds during a move is on a majority of the old members. So the new members may be replaced at any time,
+//! as long as the old ones stay the same. That has the same effect as reverting the move and starting another, but takes only one
+//! layout version.
+//!
+//! Repairs start first: they replace a member whose disk or node is out, or that lost its state. Among them, the partitions that
+//! can least afford another loss come first. Next come an operator's changes (the number of replicas, drained disks, failure
+//! domains), and last balancing. A move starts only if its partition fits on the new disk. A move that cannot advance is
+//! reverted.
 
 use super::desired::{Restrictions, desired_rows_under, is_out};
 use super::room::{Fit, Obstacles, Room, added_disks};
@@ -37,7 +41,8 @@ pub struct Limits<'a> {
 /// Why a partition moves. Moves start in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// A move under way gets another destination. It does not count against the limit again.
+    /// A move that is already under way gets another destination. This starts no additional move, so `Limits::joint_max` does not
+    /// restrict it.
     Redirect,
     /// A lost member is replaced. The number is how many more members the partition could lose, so the most urgent sorts first.
     Repair(usize),
@@ -62,7 +67,7 @@ pub fn advance_around(
     let stepper = Stepper::new(layout, limits, obstacles);
     let wanted = desired_rows_under(layout, &stepper);
 
-    // Collect the possible steps, and count the moves under way that use up the limit.
+    // Collect each partition's possible next step. Also count the running moves that count against `limits.joint_max`.
     let mut steps: Vec<(Priority, usize, Members)> = Vec::new();
     let mut under_way = 0;
     for (number, (row, wanted)) in layout.rows.iter().zip(&wanted).enumerate() {
@@ -73,7 +78,8 @@ pub fn advance_around(
                 }
                 let repaired = stepper.repaired(number, old, new, wanted);
                 let repaired = repaired.filter(|_| !stepper.is_retrying(number, old, new));
-                // A new member is lost, and no disk can replace it: the row stays as it is for now.
+                // A move is stuck if it was reported as stuck, or if one of its destinations is lost and no other disk can take
+                // over. Stuck moves do not count against the limit.
                 let is_stuck = (repaired.is_none() && stepper.has_lost_newcomer(number, old, new))
                     || obstacles.failed_moves.is_stuck(partition(number), row);
                 let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
@@ -108,7 +114,8 @@ pub fn advance_around(
             Members::Joint { old, new } => [&old[..], new].concat(),
         };
         let added = || added_disks(&before, members_of(&members));
-        // Skip this step if earlier ones have used the disk space that it was planned with. The next call may find another disk.
+        // Skip this move if the moves started earlier in this loop took the disk space that it needs. The next call may find
+        // another disk.
         if added().any(|disk| room.fit(number, disk) != stepper.room.fit(number, disk)) {
             continue;
         }
@@ -124,8 +131,8 @@ pub fn advance_around(
 /// Returns the next layout, in which stuck moves are reverted, so that [`advance_around`] can restart them towards other disks.
 /// Returns `None` if there is no move to revert.
 ///
-/// A move is not reverted if too few of its old members answer. No other disk could copy from them either, and if they are lost
-/// for good, a recovery needs the new members.
+/// A move is not reverted if too few of the partition's old members are reachable. Restarting it would not help, because no other
+/// disk could copy from them either. And if the old members are lost for good, `unsafe-recover` needs the data on the new ones.
 #[must_use]
 pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> Option<Layout> {
     let stepper = Stepper::new(layout, limits, obstacles);
@@ -180,7 +187,8 @@ impl Restrictions for Stepper<'_> {
         self.room.fit(row, disk)
     }
 
-    /// A disk that has lost a partition normally copies it again. If that has stalled, another disk takes over.
+    /// Whether `member` must be replaced by another disk. That is the case if its disk has been absent for too long, or if the
+    /// disk lost the partition's data and then stalled while fetching it again.
     fn evicts(&self, row: usize, member: &Member) -> bool {
         (self.has_stalled(row, member) && self.has_lost(row, member))
             || self
@@ -251,15 +259,15 @@ impl<'a> Stepper<'a> {
         entry.is_some_and(|entry| self.obstacles.overdue.contains(&entry.id))
     }
 
-    /// Whether a recent copy of the row to this member's disk stalled.
+    /// Whether a recent transfer of partition number `row` to this member's disk stalled.
     fn has_stalled(&self, row: usize, member: &Member) -> bool {
         let stalled = &self.obstacles.failed_moves.stalled;
         let disk = self.layout.disks.get(usize::from(member.disk));
         disk.is_some_and(|disk| stalled.contains(&(partition(row), disk.id)))
     }
 
-    /// Whether a move is retrying a disk on which it stalled before. Such a move gets no further new member, because another
-    /// stall would revert the move and discard that member's copy too.
+    /// Whether the move from `old` to `new` includes a destination disk on which this partition stalled before. No further
+    /// destination is added to such a move: a second stall would revert the whole move, and waste the transfer to the added disk.
     fn is_retrying(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.has_stalled(row, member) && !self.is_gone(row, member))
@@ -271,7 +279,7 @@ impl<'a> Stepper<'a> {
         !self.obstacles.failed_moves.has_stalled(partition(row))
     }
 
-    /// Whether enough members of a set are usable and answer, so that a new member can copy from them.
+    /// Whether enough members of `set` are usable and reachable for a new member to copy the partition from them.
     fn has_sources(&self, row: usize, set: &[Member]) -> bool {
         let serves = |it: &&Member| !self.is_gone(row, it) && !self.is_silent(it);
         set.iter().filter(serves).count() >= self.layout.sources_min(partition(row), set)
@@ -281,7 +289,8 @@ impl<'a> Stepper<'a> {
         self.is_silent.get(usize::from(member.disk)) != Some(&false)
     }
 
-    /// How many more members a set could lose; `None` if too few are left to copy from, so that only `unsafe-recover` helps.
+    /// Returns how many more members `set` could lose and still have enough to rebuild the partition from. Returns `None` if it
+    /// already has too few, in which case only `unsafe-recover` helps.
     fn spare(&self, row: usize, set: &[Member]) -> Option<usize> {
         let left = set.iter().filter(|member| !self.is_gone(row, member));
         left.count()
@@ -293,7 +302,7 @@ impl<'a> Stepper<'a> {
         self.codings.get(usize::from(pool.id.0)).copied()
     }
 
-    /// Whether a moving row is stalled because a new member's node does not answer.
+    /// Whether the move from `old` to `new` has to wait, because the node of a destination disk is unreachable or not in service.
     fn waits(&self, old: &[Member], new: &[Member]) -> bool {
         let coming = new.iter().filter(|member| !old.contains(member));
         coming
@@ -301,8 +310,11 @@ impl<'a> Stepper<'a> {
             .any(|member| self.is_silent(member) || !self.receives(member))
     }
 
-    /// Whether a partition of a storage class or pool has too few reachable members to copy from. If a class has one replica, a
-    /// single silent node leaves many such partitions. Their moves must not use up the limit and block repairs.
+    /// Whether partition number `row` belongs to a storage class or erasure-coded pool, and has too few reachable members to copy
+    /// from.
+    ///
+    /// Such a partition cannot move, so it must not count against the limit on concurrent moves. Otherwise, in a class with one
+    /// replica, a single unreachable node could use up the limit and block repairs.
     fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
         let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
         let answering = members.iter().filter(|member| !self.is_silent(member));
@@ -319,7 +331,8 @@ impl<'a> Stepper<'a> {
         entry.is_some_and(|entry| is_receiving(self.layout, entry))
     }
 
-    /// The next step for a row that is not moving.
+    /// Returns the next move, if any, for a partition that is not moving now. `present` lists its members, and `wanted` the disks
+    /// that should hold it.
     fn step(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<(Priority, Members)> {
         if present.iter().any(|member| self.is_gone(row, member)) {
             let spare = self.spare(row, present)?;
@@ -384,8 +397,11 @@ impl<'a> Stepper<'a> {
         wanted.iter().copied().filter(move |disk| !has(*disk))
     }
 
-    /// Replaces the members that are gone, and changes nothing else. `old` are the members that vote until the move ends;
-    /// `present` are those that the row has or is moving to. Returns `None` if none is gone, or there is no replacement.
+    /// Returns the partition's membership with its unusable members replaced, and nothing else changed. Returns `None` if all
+    /// members are usable, or if there is no replacement.
+    ///
+    /// For a moving partition, `old` lists the members from before the move and `present` the members that it is moving to.
+    /// Otherwise both list the current members.
     fn repaired(
         &self,
         row: usize,
@@ -447,8 +463,8 @@ impl<'a> Stepper<'a> {
         new
     }
 
-    /// Returns the members of a coded partition, with each lost one replaced in its slot. A replacement is made only if it does
-    /// not put too many fragments on one node or in one zone.
+    /// Returns the members of an erasure-coded partition, with each unusable one replaced at the same position (its slot). A
+    /// replacement is skipped if it would put too many fragments on one node or in one zone.
     fn refilled_slots(
         &self,
         row: usize,
@@ -494,7 +510,7 @@ impl<'a> Stepper<'a> {
             && !self.is_overdue(member.disk)
     }
 
-    /// The members after the row's number of replicas has changed.
+    /// Returns `present`, grown or shrunk to the length of `wanted`. This applies a change in the number of replicas.
     fn resized(&self, present: &[Member], wanted: &[u16]) -> Vec<Member> {
         let mut new = present.to_vec();
         if wanted.len() > present.len() {
@@ -510,7 +526,8 @@ impl<'a> Stepper<'a> {
         new
     }
 
-    /// The members with one of them replaced, choosing the swap that keeps the copies furthest apart.
+    /// Returns `present` with one member replaced by a disk from `wanted`, or `None` if no such swap is possible. Picks the swap
+    /// that spreads the members best over nodes and zones.
     fn swapped(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<Vec<Member>> {
         let added: Vec<u16> = Self::additions(present, wanted).collect();
         let leaving = |member: &Member| !wanted.contains(&member.disk);
@@ -534,7 +551,7 @@ impl<'a> Stepper<'a> {
         best.map(|(_, new)| new)
     }
 
-    /// How close the members are: counts the pairs that share a zone and, weighted far more, those that share a node.
+    /// Scores how badly `members` are spread: 1 for each pair in the same zone, plus 100 for each pair on the same node.
     fn closeness(&self, members: &[Member]) -> usize {
         let places: Vec<_> = members
             .iter()

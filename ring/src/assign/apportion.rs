@@ -14,8 +14,8 @@ struct Share {
     present: usize,
 }
 
-/// How many partitions each candidate should hold; the total is rows times replicas. `present` says how many each one holds, or
-/// is empty.
+/// Returns how many partitions each candidate disk should hold. The numbers add up to `rows * replicas`. `present` says how many
+/// each disk holds now, and is empty if the partitions are new.
 pub(super) fn apportion(
     candidates: &[Candidate],
     caps: Caps,
@@ -57,7 +57,7 @@ pub(super) fn apportion(
     shares
 }
 
-/// The runs of equal key within a range of the candidates.
+/// Splits the index range `within` into subranges whose candidates have the same `key`, for example one per node.
 fn ranges(
     candidates: &[Candidate],
     within: core::ops::Range<usize>,
@@ -73,16 +73,19 @@ fn ranges(
         .collect()
 }
 
-/// Divides `total` among `shares` in proportion to their weights. Together they must have room for it.
+/// Divides `total` among the recipients in `shares`, in proportion to their weights. Their maximums must add up to at least
+/// `total`.
 ///
-/// The excess of a share that reaches its maximum goes to the others. Parts are rounded down, and the leftover units go to the
-/// largest fractions. Ties favour shares that already hold the extra unit, and then earlier shares.
+/// If a recipient's part would exceed its maximum, the excess goes to the others. Parts are rounded down, and the leftover units
+/// go to the recipients that lost most by rounding. A tie goes to a recipient that already holds the extra unit, and then to the
+/// earlier one.
 fn divide(total: usize, shares: &[Share]) -> Vec<usize> {
     let mut parts = vec![0; shares.len()];
     let mut is_full = vec![false; shares.len()];
     let mut left = total;
 
-    // Fill the shares that reach their maximum. Their excess may fill others, so repeat.
+    // Cap each recipient whose proportional part reaches its maximum. That leaves more for the others, which may then reach their
+    // maximums too, so repeat.
     loop {
         let weight: u128 = open_shares(shares, &is_full)
             .map(|(_, share)| share.weight)

@@ -1,8 +1,8 @@
-//! Balance: members move from disks above their share to disks below it.
+//! Plans moves from disks that hold more than their share of the partitions to disks that hold less.
 //!
-//! Direct moves come first, because they move the least. If the failure domains prevent them (no row of the full disk may go to
-//! the empty one), a chain is used: one row goes from the full disk to a third, another from there to the empty one. A chain
-//! costs several moves instead of one, so it is used only beyond a tolerance.
+//! Direct moves come first, because they transfer the least data. But the limits per node and zone may forbid every move from an
+//! overfull disk A to an underfull disk B. Then a *chain* is used: one partition moves from A to a third disk C, and another from
+//! C to B. A chain costs several moves, so it is used only if a disk is off its share by more than `TOLERANCE_PERCENT`.
 
 use super::desired::Plan;
 use super::room::Fit;
@@ -10,10 +10,11 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// How far a disk may be from its share, in percent, before a chain of moves is worth it.
+/// How far a disk may be from its share of the partitions, in percent, before it is balanced by indirect moves through other
+/// disks.
 const TOLERANCE_PERCENT: usize = 2;
 
-/// One move of a chain: the member at a row's slot goes to a disk.
+/// One move in a chain of moves: in partition number `row`, the disk `to` replaces the member at position `slot`.
 #[derive(Clone, Copy)]
 struct Step {
     row: usize,
@@ -22,7 +23,8 @@ struct Step {
 }
 
 impl Plan<'_> {
-    /// Moves members until each disk has its share, as far as one move per row and the tolerance allow.
+    /// Plans moves that bring each disk close to its share of the partitions, visiting the partitions in `order`. At most one
+    /// existing member of each partition moves.
     pub(super) fn balance(&mut self, order: &[usize]) {
         let mut slots = Vec::new();
         // Move the newly planned members first. They hold no data yet, so placing them elsewhere costs nothing.
@@ -34,7 +36,7 @@ impl Plan<'_> {
                     let disk = members[*slot];
                     draft.is_fresh[*slot] == is_fresh && self.loads[disk] > self.shares[disk]
                 }));
-                // Move first the member that shares the fewest partitions with the row's other members.
+                // Prefer to move the disk that has the fewest partitions in common with the other members.
                 slots.sort_by_cached_key(|slot| self.partners.shared(members[*slot], members));
                 for slot in slots.drain(..) {
                     if self.rows[row].may_move(slot) {
@@ -85,8 +87,8 @@ impl Plan<'_> {
             }
         }
 
-        // Disks from which no chain exists, because a failed search already covered everything reachable from them. The first
-        // list is for chains to a disk far below its share, the second for chains to any disk below it.
+        // Remember the disks that a failed search has visited, so that later searches skip them. There is one list for each kind
+        // of search: index 0 for a destination far below its share, index 1 for any destination below its share.
         let nothing = vec![false; self.candidates.len()];
         let mut is_dead = [nothing.clone(), nothing];
         for source in all.clone() {
@@ -106,7 +108,8 @@ impl Plan<'_> {
         }
     }
 
-    /// The shortest chain of moves from a disk above its share to one below, each in a different row.
+    /// Finds the shortest chain of moves from the overfull disk `source` to a disk below its share. Each move is of a different
+    /// partition. If there is no chain, marks the visited disks in `is_dead`.
     fn find_chain(
         &self,
         source: usize,
@@ -161,7 +164,7 @@ impl Plan<'_> {
     }
 }
 
-/// The steps that lead to a disk, in order.
+/// Returns the moves that lead from the start of the search to the disk `to`, by following `came_by` backwards.
 fn path(came_by: &[Option<(usize, Step)>], to: usize) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut at = to;

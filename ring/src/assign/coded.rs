@@ -1,7 +1,8 @@
-//! How far apart a pool's fragments are placed.
+//! Decides how widely the fragments of an erasure-coded chunk are spread over nodes and zones.
 //!
-//! The tolerance that is required sets a limit on the fragments per node and per zone. Within it, fragments are spread further
-//! only while that costs little capacity: otherwise one small new node would get a fragment of every chunk.
+//! A chunk must survive a certain number of failures, which limits its fragments per node and per zone. Fragments are spread more
+//! widely than that only if it costs little capacity. Otherwise a small new node would get a fragment of every chunk, and fill up
+//! long before the others.
 
 use super::{Candidate, Caps, groups, weighted};
 use crate::code::Code;
@@ -11,7 +12,8 @@ use crate::tolerance::{Tolerance, domain_sizes};
 
 /// Fragments are spread further apart only while the pool keeps this percentage of its greatest possible capacity.
 const CAPACITY_KEPT_PERCENT: u64 = 90;
-/// The greatest weight is scaled to this, so that sums cannot overflow and small weights divide finely.
+/// Disk weights are scaled so that the largest has this value. It is low enough for sums not to overflow, and high enough for
+/// small weights to keep their precision in integer division.
 const WEIGHT_MAX: u64 = 1 << 36;
 
 /// Returns how many fragments of one chunk fit on the disks of `tables`, if the chunk must survive the failures in `required`.
@@ -22,8 +24,8 @@ pub(crate) fn fragment_room(tables: &Layout, code: Code, required: Tolerance) ->
     Caps::limit(code, required).room(&weighted(tables))
 }
 
-/// Chooses a pool's limits on fragments per node and per zone. Also lowers each candidate's weight to the part that is usable
-/// under those limits.
+/// Returns how many fragments of one erasure-coded chunk a node and a zone may hold. These limits can leave part of a large disk
+/// unusable, so this also reduces each candidate's weight to its usable part.
 pub(super) fn constrain(section: &Layout, coding: Coding, candidates: &mut [Candidate]) -> Caps {
     let width = coding.code.width();
     let mut caps = Caps::limit(coding.code, coding.required);
@@ -76,8 +78,8 @@ impl Caps {
         }
     }
 
-    /// Raises the limits until the current placement satisfies them, so that a pool that cannot meet its limits can still be
-    /// repaired.
+    /// Returns these limits, raised just enough for the current placement of `section` to satisfy them. This keeps repairs
+    /// possible if there are too few nodes or zones for the original limits.
     fn loosened_to_rows(self, section: &Layout) -> Self {
         section.rows.iter().fold(self, |caps, row| {
             let domains = || row.wanted().iter().map(|member| section.domains_of(member));
@@ -90,8 +92,8 @@ impl Caps {
         })
     }
 
-    /// Returns the largest size, in units of weight, at which the candidates can hold `width` slots. A slot is one fragment
-    /// index, summed over all partitions.
+    /// Returns the largest `slot_size` for which `holds` is true, which measures the capacity under these limits. Each chunk has
+    /// `width` fragments, and slot n consists of fragment n of every chunk. Sizes are in units of disk weight.
     fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
         let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
         let mut low = 1;
@@ -107,7 +109,8 @@ impl Caps {
         low
     }
 
-    /// Whether the candidates can hold `width` slots of this size. A disk takes at most one slot's worth.
+    /// Whether `candidates` have room for `width` slots of `slot_size` each, under these limits. Slot n consists of fragment n of
+    /// every chunk. A disk holds at most one fragment per chunk, so it contributes at most `slot_size`.
     fn holds(self, candidates: &[Candidate], width: usize, slot_size: u64) -> bool {
         let slots = |count: usize| slot_size * count as u64;
         let on_node = |node: &[Candidate]| {

@@ -1,9 +1,11 @@
 //! Computes which disks should hold each partition, with as little movement from the current placement as possible.
 //!
-//! A member stays if it can: on a disk with a weight, within the limits of the failure domains. Rows that lack members are filled
-//! with the disks furthest below their share. Then individual members move from disks above their share to disks below it
-//! (`assign/balance.rs`), at most one per row, so that the others remain to copy from. A row that is already moving keeps its new
-//! members, except those that are gone. A partition goes only to disks that have room for it.
+//! A partition stays on a disk if that disk has a weight, and the limits per node and zone allow it. Partitions that lack members
+//! get the disks that are furthest below their share. Then replicas move from disks above their share to disks below it
+//! (`assign/balance.rs`). At most one replica of each partition moves, so that the others remain to copy from.
+//!
+//! A partition that is already moving keeps its destinations, unless they have become unusable. A partition goes only to disks
+//! that have room for it.
 
 use super::apportion::{apportion, widen};
 use super::partners::Partners;
@@ -23,12 +25,13 @@ pub fn desired_rows(layout: &Layout) -> Vec<Vec<u16>> {
     desired_rows_under(layout, &Unrestricted)
 }
 
-/// Limits on a plan that the layout does not record, such as full disks. Rows and disks are indexes into the whole layout.
+/// Obstacles to placement that the layout does not record, such as full disks. The parameters `row` and `disk` are indexes into
+/// the whole layout's `rows` and `disks`.
 pub(super) trait Restrictions {
     /// Whether a disk must not receive new partitions.
     fn avoids(&self, disk: u16) -> bool;
 
-    /// How well a disk suits a row; `None` if it cannot take it.
+    /// Rates `disk` as a destination for partition number `row`. Returns `None` if the disk cannot take the partition.
     fn fit(&self, row: usize, disk: u16) -> Option<Fit>;
 
     /// Whether a member should move to another disk, although its current disk is still in service.
@@ -89,22 +92,22 @@ pub(crate) fn is_out(layout: &Layout, disk: u16) -> bool {
     entry.is_none_or(|entry| layout.is_disk_out(entry))
 }
 
-/// A row under construction: members as indexes into the candidates.
+/// The planned members of one partition, as indexes into `Plan::candidates`.
 pub(super) struct Draft {
     pub(super) members: Vec<usize>,
     /// For each member, whether this plan added it, so that it does not hold the partition yet.
     pub(super) is_fresh: Vec<bool>,
-    /// Whether balancing must leave the existing members alone, because the row is moving or needs repair.
+    /// Whether balancing must leave the existing members alone, because the partition is moving or needs repair.
     pub(super) skips_balancing: bool,
-    /// Whether the row is already moving.
+    /// Whether the partition is already moving.
     is_moving: bool,
-    /// How many members the row should have.
+    /// How many members the partition should have.
     pub(super) wanted: usize,
 }
 
 impl Draft {
-    /// Whether the member at `slot` may move to another disk. A member that this plan added always may. Of the existing members,
-    /// at most one per row may.
+    /// Whether the member at position `slot` may be reassigned to another disk. That is always allowed for a member that this
+    /// plan added, because it holds no data yet. At most one of a partition's existing members may move.
     pub(super) fn may_move(&self, slot: usize) -> bool {
         self.is_fresh[slot] || !(self.skips_balancing || self.is_fresh.contains(&true))
     }
@@ -113,7 +116,7 @@ impl Draft {
 /// The whole assignment under construction.
 pub(super) struct Plan<'a> {
     restrictions: &'a dyn Restrictions,
-    /// The number of the plan's first row in the whole layout.
+    /// The number, in the whole layout, of the first partition that this plan covers.
     first: usize,
     pub(super) candidates: Vec<Candidate>,
     pub(super) caps: Caps,
@@ -125,7 +128,7 @@ pub(super) struct Plan<'a> {
     pub(super) partners: Partners,
 }
 
-/// Candidates in the order of how full they are.
+/// The disks that accept new partitions, ordered by how much of their share they already hold.
 pub(super) struct Takers {
     order: BTreeSet<(u128, usize)>,
     is_taker: Vec<bool>,
@@ -221,8 +224,8 @@ impl<'a> Plan<'a> {
             let mut draft = Draft {
                 is_fresh: vec![false; known_count],
                 members,
-                // A moving row keeps its destination, except for members that are gone. A row that needs repair is not balanced
-                // in the same step.
+                // A moving partition keeps its destination, except for members that are gone. A partition that needs repair is
+                // not balanced in the same step.
                 skips_balancing: row.is_joint() || gone > 0,
                 is_moving: row.is_joint(),
                 wanted: if row.is_joint() {
@@ -296,8 +299,8 @@ impl<'a> Plan<'a> {
         self.list(disk);
     }
 
-    /// Whether `disk` may join a row, and its free space rates exactly `fit`. It would replace the member at `slot`, or be added
-    /// if `slot` is `None`.
+    /// Whether `disk` may join partition number `row`, and is rated exactly `fit` as its destination. The disk would replace the
+    /// member at position `slot`, or be added if `slot` is `None`.
     pub(super) fn suits(&self, row: usize, slot: Option<usize>, disk: usize, fit: Fit) -> bool {
         let members = &self.rows[row].members;
         let index = self.candidates[disk].disk;
@@ -317,19 +320,20 @@ impl<'a> Plan<'a> {
         self.add_load(to);
     }
 
-    /// Adds disks to every row that lacks members. Prefers disks that already share partitions with the row's members, and then
-    /// those furthest below their share.
+    /// Adds disks to every partition that has too few members. Prefers disks that already have other partitions in common with
+    /// its members, and then the disks furthest below their share.
     fn fill(&mut self, order: &[usize]) {
         for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {
                 let members = &self.rows[row].members;
                 let emptiest = |fit| self.takers.all().find(|it| self.suits(row, None, *it, fit));
-                // If all disks have space, choosing greedily never leads to a dead end. Any set within the limits of nested
-                // domains extends to a largest one (they form a laminar matroid), and `Caps::of` made that large enough for all
-                // replicas. If space is short, the row waits with the members that it has.
+                // Picking disks one at a time needs no backtracking, as long as all disks have space. Nodes nest in zones, so any
+                // set of disks within the limits can be extended to the maximum size (the sets form a laminar matroid).
+                // `Caps::of` chose limits under which that size fits all replicas. If space is short, the partition waits with
+                // the members that it has.
                 let draft = &self.rows[row];
-                // Use a disk on which a copy has stalled only as the sole new member. A move ends when all new members have
-                // copied, so that disk could hold up the others.
+                // A disk on which this partition's transfer stalled before is allowed only if it is the sole destination. A move
+                // ends only when all destinations have the data, so another stall would hold up the others.
                 let is_alone = !draft.is_moving && !draft.is_fresh.contains(&true);
                 let doubtful = is_alone.then_some(Fit::Doubtful);
                 let mut fits = [Fit::Good, Fit::Tight].into_iter().chain(doubtful);
@@ -345,7 +349,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The rows, as indexes into the layout's disks; members that stay keep their places.
+    /// Returns the planned disks of each partition, as indexes into `layout.disks`. Members that stay keep their order.
     fn into_rows(self, layout: &Layout) -> Vec<Vec<u16>> {
         let rows = self.rows.iter().zip(&layout.rows);
         rows.map(|(draft, row)| {
@@ -360,8 +364,9 @@ impl<'a> Plan<'a> {
                 usize::from(layout.replicas)
             };
 
-            // If too few replacements were found, keep members that should leave: first those that are not out, and among them
-            // those furthest from the others, so that a replacement takes over from the member in its own node or zone.
+            // If too few replacements were found, keep some of the members that should leave. Prefer disks that are not marked
+            // out, and then those that share no node or zone with the disks chosen so far. That way, each replacement takes over
+            // from the member in its own node or zone.
             while disks.len() < wanted {
                 let left = row.wanted().iter().filter(|it| !disks.contains(&it.disk));
                 let rank = |it: &&Member| {
@@ -380,7 +385,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// How many of `disks` share a member's node, and how many its zone.
+/// Returns how many of `disks` are on the same node as `member`, and how many are in the same zone.
 fn neighbours(layout: &Layout, member: &Member, disks: &[u16]) -> (usize, usize) {
     let (node, zone) = layout.domains_of(member);
     let others = disks.iter().map(|&disk| Member { disk, ..*member });

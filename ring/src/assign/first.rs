@@ -1,8 +1,9 @@
 //! Builds a new cluster's first layout, in which every disk gets exactly its share of the partitions.
 //!
-//! McNaughton's wrap-around rule (1959): all copies are dealt out to the rows in turn, disk after disk, node after node, zone
-//! after zone, so that copies of one disk (node, zone) fall on rows as far apart as possible. Swaps then vary which disks share
-//! rows, because repair reads from all of a disk's partners.
+//! This uses McNaughton's wrap-around rule (1959). The disks are sorted by zone and node, and each is repeated once for every
+//! partition that it should hold. That list is dealt out to the partitions like cards, so that a partition gets the same node or
+//! zone as rarely as possible. Swaps then vary which disks have partitions in common, so that a lost disk can be rebuilt from
+//! several others.
 
 use super::apportion::apportion;
 use super::partners::rows_per_set;
@@ -16,9 +17,8 @@ use alloc::vec::Vec;
 
 /// Returns version 1 of the layout for a topology. Every disk gets exactly its share of the partitions.
 ///
-/// Copies of a partition go to distinct zones where there are at least N, to distinct nodes where there are at least
-/// N, else to distinct disks; with fewer zones or nodes than N they are spread over them as evenly as their disks
-/// allow.
+/// The N replicas of a partition always go to distinct disks. They also go to distinct nodes if there are at least N nodes, and
+/// to distinct zones if there are at least N zones. With fewer nodes or zones, they are spread as evenly as the disks allow.
 ///
 /// # Errors
 /// If the topology is invalid or has fewer than N disks with a weight.
@@ -34,7 +34,7 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     let (nodes, disks) = tables(topology);
     let epoch = Epoch(1);
     let mut layout = Layout {
-        // A new cluster has no members of an earlier release, so it can use every feature.
+        // No process in a new cluster runs an older software release, so every feature can be used.
         level: crate::level::Level::NEWEST,
         control: control_of(&topology.control, &nodes),
         nodes,
@@ -105,7 +105,7 @@ fn tables(topology: &Topology) -> (Vec<NodeEntry>, Vec<DiskEntry>) {
     (nodes, disks)
 }
 
-/// The indexes of nodes, in the order of their ids.
+/// Returns the index in `nodes` of each node in `ids`, sorted by node id.
 pub(crate) fn control_of(ids: &[NodeId], nodes: &[NodeEntry]) -> Vec<u16> {
     let mut ids = ids.to_vec();
     ids.sort_unstable();
@@ -115,8 +115,9 @@ pub(crate) fn control_of(ids: &[NodeId], nodes: &[NodeEntry]) -> Vec<u16> {
         .collect()
 }
 
-/// Swaps members between rows, preserving counts and caps, so that a disk shares rows with several others. Rows that should have
-/// the same replica set swap together.
+/// Swaps disks between the partitions in `table`, so that each disk has partitions in common with several others. The swaps
+/// respect `caps`, and keep each disk's number of partitions. Partitions that are meant to use the same set of disks are swapped
+/// as a group.
 fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     let mut random = SplitMix(0x5249_4e47_464f_5254);
     let width = table.first().map_or(0, Vec::len);
@@ -150,7 +151,7 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
         }
     }
 
-    // Reads ask a row's first member for the body, so vary which disk comes first.
+    // Reads ask a partition's first member for the object's body, so vary which disk comes first.
     for row in table {
         let by = random.below(row.len());
         row.rotate_left(by);

@@ -1,7 +1,9 @@
-//! Limits the number of distinct replica sets (docs/internals/design/placement.md).
+//! Limits the number of distinct replica sets, the combinations of disks that hold a partition
+//! (docs/internals/design/placement.md).
 //!
-//! Two disks are *partners* if they share a partition. With few partners, two dead disks rarely share one; with too few, a rebuild
-//! has few disks to read from. This only chooses among moves that balance or repair needs anyway, and never causes one.
+//! Two disks are *partners* if they have a partition in common. If each disk has few partners, two failed disks rarely affect the
+//! same partition. But with too few partners, a rebuild has few disks to read from. This module only chooses among moves that
+//! balancing or repair needs anyway, and never causes a move.
 
 use super::desired::{Draft, Plan};
 use super::room::Fit;
@@ -10,15 +12,17 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// How many replica sets a disk should be in.
+/// How many distinct replica sets (combinations of disks that hold a partition) each disk should belong to.
 const SETS_PER_DISK: usize = 4;
 
-/// Whether to limit the number of distinct replica sets. That helps only with enough disks for each to avoid most of the others.
+/// Whether to limit the number of distinct disk combinations that partitions use, given `width` members per partition. A limit
+/// helps only in a cluster so large that most pairs of disks need no partition in common.
 const fn is_limited(disks: usize, width: usize) -> bool {
     width > 1 && disks > SETS_PER_DISK * width
 }
 
-/// How many of `rows` new partitions, with `width` members each, get the same replica set.
+/// Returns how many partitions should use the same set of disks, when `rows` new partitions with `width` members each are placed
+/// on `disks` disks.
 pub(super) const fn rows_per_set(rows: usize, width: usize, disks: usize) -> usize {
     if is_limited(disks, width) {
         (rows * width).div_ceil(disks * SETS_PER_DISK)
@@ -27,22 +31,23 @@ pub(super) const fn rows_per_set(rows: usize, width: usize, disks: usize) -> usi
     }
 }
 
-/// For each candidate, how many rows it shares with each of its partners. Empty if replica sets are not limited.
+/// The number of partitions that each pair of disks has in common, indexed by both disks. Empty if the plan does not limit the
+/// number of distinct replica sets.
 #[derive(Default)]
 pub(super) struct Partners(Vec<BTreeMap<usize, usize>>);
 
 impl Partners {
-    /// Records that `disk` has joined a row with these members.
+    /// Records that `disk` has joined a partition with these members.
     pub(super) fn join(&mut self, disk: usize, members: &[usize]) {
         self.update(disk, members, |shared| shared + 1);
     }
 
-    /// Records that `disk` has left a row with these members.
+    /// Records that `disk` has left a partition with these members.
     pub(super) fn leave(&mut self, disk: usize, members: &[usize]) {
         self.update(disk, members, |shared| shared.saturating_sub(1));
     }
 
-    /// How many rows `disk` shares with each of `members`, summed.
+    /// Returns the number of partitions that `disk` has in common with each of `members`, added up.
     pub(super) fn shared(&self, disk: usize, members: &[usize]) -> usize {
         let partners = self.0.get(disk);
         members.iter().filter_map(|it| partners?.get(it)).sum()
@@ -64,8 +69,8 @@ impl Partners {
 }
 
 impl Plan<'_> {
-    /// Counts the rows that each pair of disks shares, and returns the order in which to change rows. Rows with the same replica
-    /// set stay together. The rarest sets come first, because they take the fewest moves to eliminate.
+    /// Fills in `self.partners`, and returns the order in which to plan the partitions. Partitions on the same set of disks are
+    /// adjacent in that order. The least used sets come first, because they take the fewest moves to eliminate.
     pub(super) fn group_rows(&mut self) -> Vec<usize> {
         let width = self.rows.first().map_or(0, |row| row.wanted);
         let is_balanced = self.takers.below_share().next().is_none();
@@ -93,12 +98,13 @@ impl Plan<'_> {
         groups.concat()
     }
 
-    /// Picks a disk to replace the row's member at `slot`, or to be added. Among the disks below their share, returns the one
-    /// that already shares partitions with the most members of the row.
+    /// Picks a disk for partition number `row`, to replace the member at `slot` or to be added. Only disks that hold fewer
+    /// partitions than they should are considered. The winner is the disk that already has partitions in common with the most
+    /// members.
     pub(super) fn partner_for(&self, row: usize, slot: Option<usize>) -> Option<usize> {
         let members = &self.rows[row].members;
-        // For each disk, the number of members that it shares partitions with. `None` rules out a disk that already shares as
-        // many rows with one member as a replica set should have.
+        // For each disk, count the staying members with which it has a partition in common. `None` excludes a disk that already
+        // has too many in common with one member: `1 / SETS_PER_DISK` of a disk's partitions, or more.
         let mut counts: BTreeMap<usize, Option<usize>> = BTreeMap::new();
         let staying = members
             .iter()

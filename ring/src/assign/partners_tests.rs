@@ -1,8 +1,9 @@
-//! Replica sets stay few in a cluster of 12 nodes with 8 disks each, where a disk could have 88 partners.
+//! Tests that partitions use few distinct combinations of disks. The cluster has 12 nodes with 8 disks each, so without a limit a
+//! disk could have partitions in common with 88 others.
 
 use super::*;
 
-/// The first `weighted` nodes have a weight.
+/// Builds a cluster of 12 nodes with 8 disks each, in which only the first `weighted` nodes hold partitions.
 fn cluster(weighted: usize) -> Layout {
     let nodes = "a:1,1,1,1,1,1,1,1 ".repeat(weighted) + &"a:0,0,0,0,0,0,0,0 ".repeat(12 - weighted);
     first(3, &nodes, 4_096)

@@ -1,4 +1,5 @@
-//! Watches the copies that moves depend on, and finds those that cannot advance (docs/internals/design/moves.md).
+//! Detects partition moves that are stuck, by watching the transfer of data to each destination disk
+//! (docs/internals/design/moves.md).
 //!
 //! This state is kept in memory only. When another node takes over as the conductor, which drives the moves, all timeouts
 //! restart.
@@ -9,26 +10,27 @@ use crate::id::{DiskId, Epoch, NodeId, PartitionId};
 use crate::layout::{Layout, Row};
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// How long a copy's destination may lack space before the move counts as stuck. An empty partition finishes its move within this
-/// time.
+/// How long a destination disk may lack space before the partition's move counts as stuck. This delay is long enough for an empty
+/// partition to finish moving.
 const EXHAUSTED_FOR_MS: u64 = 5_000;
-/// How long a copy may make no progress before the move counts as stuck. This duration and the next two double with each failure
-/// on the same disk, so a copy that is only slow finishes in the end.
+/// How long a transfer may make no progress before the partition's move counts as stuck. This duration, `BARRED_FOR_MS` and
+/// `STALLED_FOR_MS` double with each failure on the same disk, so a transfer that is merely slow finishes in the end.
 const IDLE_FOR_MS: u64 = 60_000;
-/// How long a partition stays away from a disk on which its copy failed.
+/// How long to wait after a failed transfer before the same partition may be sent to the same disk.
 const BARRED_FOR_MS: u64 = 15_000;
-/// How long a disk remains a partition's last choice after a copy to it stalled for no known reason.
+/// How long a disk is used only as a last resort for a partition, after that partition's transfer to it stalled for no known
+/// reason.
 const STALLED_FOR_MS: u64 = 300_000;
 const DOUBLINGS_MAX: u32 = 6;
 const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
 
-/// A partition, and a disk that copies it.
+/// A partition, and the disk that it is being transferred to.
 type Placement = (PartitionId, DiskId);
 
-/// The moves that do not advance, and the disks to keep their partitions away from.
+/// The partition moves that are stuck, and the destination disks to avoid because a transfer to them failed recently.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FailedMoves {
-    /// The partitions whose moves are stuck, each with the epoch of that move.
+    /// The partitions whose moves are stuck, each with its epoch (the layout version that last changed its members).
     stuck: BTreeSet<(PartitionId, Epoch)>,
     pub(super) barred: BTreeSet<Placement>,
     pub(super) stalled: BTreeSet<Placement>,
@@ -39,23 +41,24 @@ impl FailedMoves {
         self.stuck.contains(&(partition, row.epoch))
     }
 
-    /// Whether a recent copy of this partition stalled, on any disk.
+    /// Whether a recent transfer of this partition stalled, on any disk.
     pub(super) fn has_stalled(&self, partition: PartitionId) -> bool {
         let mut from = self.stalled.range((partition, DiskId::from_u128(0))..);
         from.next().is_some_and(|(other, _)| *other == partition)
     }
 }
 
-/// What the nodes report about their copies.
+/// The nodes' progress reports on the partitions that are being transferred to them.
 #[derive(Clone, Copy, Debug)]
 pub struct CopyReports<'a> {
-    /// The finished copies: the disk, the partition that it copied, and the epoch of the move.
+    /// The finished transfers: the destination disk, the partition, and the partition's epoch (membership version) during the
+    /// move.
     pub synced: &'a BTreeSet<(DiskId, PartitionId, Epoch)>,
     /// For each node that answers, a number that changes whenever it copies something.
     pub counters: &'a BTreeMap<NodeId, u64>,
 }
 
-/// Tracks the copies under way and their earlier failures, to detect stuck moves.
+/// Tracks the partition transfers under way and their earlier failures, to detect stuck moves.
 #[derive(Clone, Debug, Default)]
 pub struct MoveProgress {
     transfers: BTreeMap<Placement, Transfer>,
@@ -63,7 +66,7 @@ pub struct MoveProgress {
     counters: BTreeMap<NodeId, u64>,
 }
 
-/// A copy that has not finished.
+/// An unfinished transfer of one partition to one disk.
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     epoch: Epoch,
@@ -71,14 +74,14 @@ struct Transfer {
     active_ms: u64,
     /// When the destination disk last had enough space.
     roomy_ms: u64,
-    /// How often the same copy had failed before.
+    /// The number of earlier failed transfers of this partition to this disk.
     failures: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Failure {
     at_ms: u64,
-    /// How often the same copy had failed before.
+    /// The number of earlier failed transfers of this partition to this disk.
     earlier: u32,
     is_unexplained: bool,
 }
@@ -140,7 +143,8 @@ impl MoveProgress {
         failed_moves
     }
 
-    /// Forgets the failures of copies that have succeeded, and returns their disks.
+    /// Finds the transfers in `before` that have now finished, forgets their earlier failures, and returns their destination
+    /// disks.
     fn note_finished(
         &mut self,
         layout: &Layout,
@@ -149,7 +153,7 @@ impl MoveProgress {
     ) -> BTreeSet<DiskId> {
         let mut finished = BTreeSet::new();
         for (&(id, disk), transfer) in before {
-            // Another conductor may have ended the move before this one saw the report.
+            // Check the layout as well as the reports: another node may have completed the move before we saw the disk's report.
             let has_joined = layout.row(id).is_some_and(|row| {
                 let mut members = row.deciders().iter();
                 members
@@ -185,7 +189,7 @@ fn disk_id(layout: &Layout, disk: u16) -> Option<DiskId> {
     Some(layout.disks.get(usize::from(disk))?.id)
 }
 
-/// Every moving row, once for each disk that has yet to copy it.
+/// Returns the unfinished transfers: each moving partition with its layout entry, once for every disk that has yet to copy it.
 fn unfinished<'a>(
     layout: &'a Layout,
     reports: CopyReports<'a>,
@@ -199,7 +203,7 @@ fn unfinished<'a>(
     copies.filter(move |(id, row, disk)| !reports.synced.contains(&(*disk, *id, row.epoch)))
 }
 
-/// Whether a disk that is new to a row has no room for it.
+/// Whether the move of partition `id` adds `disk`, and that disk is too full for the move to continue.
 fn lacks_room(
     layout: &Layout,
     obstacles: &Obstacles,

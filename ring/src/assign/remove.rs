@@ -1,14 +1,14 @@
-//! Removes nodes and disks that hold nothing from the tables.
+//! Removes nodes and disks that hold no partitions from the layout.
 //!
-//! Rows and control sets name disks and nodes by index, so all of them are renumbered. That does not change a row: its members
-//! are the same replicas, and its epoch stays.
+//! The layout refers to nodes and disks by index, so a removal renumbers those references. Every partition keeps the same
+//! replicas, so its epoch (the version of its membership) does not change.
 
 use crate::id::{DiskId, NodeId};
 use crate::layout::{Layout, LayoutError, Member, Members};
 use alloc::format;
 use alloc::vec::Vec;
 
-/// The successor of `layout` without a node and its disks.
+/// Returns the next version of `layout`, without `node` and its disks.
 ///
 /// # Errors
 /// If the node is not listed, holds a partition, or is in the control set.
@@ -51,7 +51,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
     Ok(next)
 }
 
-/// The successor of `layout` without a disk.
+/// Returns the next version of `layout`, without `disk`.
 ///
 /// # Errors
 /// If the disk is not listed, or holds a partition.
@@ -104,7 +104,8 @@ fn without(
             Members::Joint { old, new } => [old, new],
         };
         for member in sets.into_iter().flatten() {
-            // An unmapped index would be a bug here, and `Layout::check` would refuse it.
+            // Removed disks hold no partitions, so every member has a new index. If a bug broke that, `Layout::check` would
+            // reject `u16::MAX`.
             member.disk = new_disk(member.disk).unwrap_or(u16::MAX);
         }
     }

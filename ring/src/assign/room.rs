@@ -1,4 +1,4 @@
-//! What stands in the way of moves, and which disks can therefore take a partition (docs/internals/design/moves.md).
+//! Decides which disks a partition can move to, given their free space and earlier failed moves (docs/internals/design/moves.md).
 
 use super::partition;
 use super::progress::FailedMoves;
@@ -21,7 +21,8 @@ pub struct Obstacles {
 }
 
 impl Obstacles {
-    /// Whether a member is a replica on an overdue disk.
+    /// Whether `member` must be rebuilt elsewhere because its disk has been absent for too long. Always false in an erasure-coded
+    /// partition.
     pub(super) fn is_overdue(&self, layout: &Layout, id: PartitionId, member: &Member) -> bool {
         let disk = layout.disks.get(usize::from(member.disk));
         disk.is_some_and(|disk| self.overdue.contains(&disk.id)) && layout.code_of(id).is_none()
@@ -30,7 +31,8 @@ impl Obstacles {
     /// Whether a partition's move may use half of the destination's reserved space. It may if the partition has lost a disk or
     /// must leave a drained one.
     ///
-    /// Starting a move and giving it up both use this rule. With different rules, a move could be started and given up for ever.
+    /// The decisions to start a move and to revert it both use this rule. If they differed, a move could be started and reverted
+    /// in an endless loop.
     pub(super) fn may_use_reserve(&self, layout: &Layout, id: PartitionId) -> bool {
         let mut members = layout.row(id).into_iter().flat_map(|row| row.deciders());
         let has_weight = |member: &Member| {
@@ -48,7 +50,7 @@ pub(super) enum Fit {
     Good,
     /// The partition may need reserved space, which only repairs and drains may use. The disk may then be full for clients.
     Tight,
-    /// The partition fits, but an earlier copy to this disk stalled.
+    /// The partition fits, but an earlier transfer of it to this disk stalled.
     Doubtful,
 }
 
@@ -59,8 +61,8 @@ pub(super) struct Room<'a> {
     obstacles: &'a Obstacles,
     /// For each disk, the free bytes beyond its reserve.
     spare_bytes: Vec<u64>,
-    /// For each disk, the bytes that repairs and drains may use. Other moves are not subtracted, because they are reverted first
-    /// when space runs out.
+    /// For each disk, the bytes available to moves that repair a partition or drain another disk. Space set aside for other moves
+    /// counts as available, because those moves are reverted first when a disk fills up.
     repair_bytes: Vec<u64>,
 }
 
@@ -94,7 +96,7 @@ impl<'a> Room<'a> {
         self.repair_bytes[usize::from(disk)] > 0
     }
 
-    /// How well a disk suits a row; `None` if it cannot take it now.
+    /// Rates `disk` as a destination for partition number `row`. Returns `None` if the disk cannot take the partition now.
     pub(super) fn fit(&self, row: usize, disk: u16) -> Option<Fit> {
         let id = partition(row);
         let at = usize::from(disk);
@@ -124,7 +126,7 @@ impl<'a> Room<'a> {
         })
     }
 
-    /// Sets room aside for a row on a disk.
+    /// Sets space aside on `disk` for partition number `row`.
     pub(super) fn commit(&mut self, row: usize, disk: u16) {
         let id = partition(row);
         let at = usize::from(disk);

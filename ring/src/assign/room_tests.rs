@@ -1,4 +1,4 @@
-//! Moves among full, absent and stalled disks. `ringfort_protocol_tests::space` tries many more cases.
+//! Tests how partitions move when disks are full, absent or stalled. `ringfort_protocol_tests::space` tries many more cases.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
@@ -43,7 +43,7 @@ fn cluster(nodes: u128) -> Layout {
     first_layout(&topology, 40).unwrap()
 }
 
-/// Disks with this much free space, on which every partition takes 100 bytes.
+/// Returns obstacles in which disk n has `free[n]` free bytes, and every partition takes 100 bytes.
 fn with_free(layout: &Layout, free: &[u64]) -> Obstacles {
     let sizes = (0..layout.partition_count()).map(|it| (PartitionId(it), 100));
     let report = |free_bytes| DiskReport {
@@ -90,7 +90,7 @@ fn only_a_repair_or_drain_with_no_other_place_uses_the_reserve() {
     four.disks[0].standing = DiskStanding::Out;
     five.disks[0].standing = DiskStanding::Out;
     drained.disks[0].capacity_bytes = 0;
-    // The disk has 499 usable bytes, and each move sets 212 aside.
+    // Repairs may use 499 bytes of disk 2. Each move sets 212 bytes aside, so two moves start.
     assert_eq!(moves_to(&four, &with_free(&four, &free), 2), 2);
     assert_eq!(moves_to(&five, &with_free(&five, &free), 2), 0);
     assert_eq!(moves_to(&drained, &with_free(&drained, &free), 2), 2);
@@ -186,8 +186,8 @@ fn an_estimate_puts_the_bytes_of_a_coded_store_into_its_pool() {
     assert_eq!([0, 40].map(|it| space.bytes_of(PartitionId(it))), [0, 500]);
 }
 
-/// Below feature level 4, sizes are estimates. Repairing the small metadata partitions must not wait for as much space as
-/// fragments need.
+/// Below feature level 4, nodes do not report the sizes of partitions, so these are estimated. On nearly full disks, the small
+/// metadata partitions must be repaired even though the large erasure-coded ones would not fit.
 #[test]
 fn the_rows_of_a_full_coded_store_heal_without_exact_sizes() {
     let mut layout = coded(6);

@@ -1,7 +1,8 @@
 //! The two ways to end a partition's move: hand it to the new members, or return it to the old ones.
 //!
-//! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. Going forward requires the
-//! new members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
+//! Neither way loses data, because every write that succeeded during the move is on a majority of the old members and a majority
+//! of the new ones. Before a hand-over, the new members must also report that they have copied the partition. Reverting is
+//! possible at any time, because the old members never stopped voting.
 
 use super::Move;
 use super::desired::is_out;
@@ -31,10 +32,11 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
     is_changed.then_some(next)
 }
 
-/// The successor of `layout` in which only repairs keep moving. Other rows revert to their old members, weights revert to their
-/// values before the last change, and balancing is paused.
+/// Returns the next version of `layout`, in which all moves except repairs are cancelled. Their partitions revert to their old
+/// members, weights revert to their values before the last change, and balancing is paused.
 ///
-/// The number of replicas is not reverted. Partitions that have not reached it wait until balancing is resumed.
+/// A change in the number of replicas is not reverted. Partitions that do not have the new number yet wait until balancing is
+/// resumed.
 #[must_use]
 pub fn abort(layout: &Layout) -> Layout {
     let mut next = layout.clone();
@@ -56,8 +58,8 @@ pub fn abort(layout: &Layout) -> Layout {
     next
 }
 
-/// Whether a row moves to replace an unusable member, and not just for balance. Such moves come first, may go faster, and are
-/// neither paused nor aborted.
+/// Whether a partition is moving to replace an unusable member, and not just for balance. Such moves come first, may go faster,
+/// and are neither paused nor aborted.
 #[must_use]
 pub fn is_repair(layout: &Layout, row: &Row) -> bool {
     match &row.members {
@@ -74,7 +76,7 @@ fn replaces_gone(layout: &Layout, old: &[Member], new: &[Member]) -> bool {
     })
 }
 
-/// Lists the replicas that a row gains: those in `after` but not in `before`.
+/// Appends to `moves` the replicas that partition number `row` gains: those in `after` but not in `before`.
 pub(super) fn joined_moves(
     layout: &Layout,
     row: usize,

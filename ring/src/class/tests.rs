@@ -66,7 +66,8 @@ fn after(layout: &Layout, change: &LayoutChange) -> Layout {
     layout
 }
 
-/// The numbers of members that the rows of a pool have, and the disks that they use.
+/// Returns the distinct member counts of the partitions in section number `pool`, and the disks that they use. Section 0 is the
+/// standard partitions, and the storage classes follow.
 fn spread(layout: &Layout, pool: usize) -> (Vec<usize>, Vec<u16>) {
     let pool = layout.sections().nth(pool).unwrap().layout;
     let sizes: BTreeSet<_> = pool.rows.iter().map(|row| row.wanted().len()).collect();
@@ -153,8 +154,8 @@ fn a_successor_cannot_drop_reorder_or_resize_classes() {
     }
 }
 
-/// If single copies blocked repair, one class with a single replica would keep every lost disk's standard partitions from being
-/// rebuilt.
+/// A lost disk's standard partitions must be rebuilt even if the disk also held the only replica of some partitions of a storage
+/// class. Otherwise one such class would block the repair of every lost disk.
 #[test]
 fn a_single_copy_does_not_hold_up_the_repair_of_others() {
     let layout = after(&layout(), &set(REDUCED, Some(1), &[]));

@@ -1,4 +1,4 @@
-//! What one node promises, accepts and refuses for the control register.
+//! The Paxos acceptor for layout changes: what one node promises, accepts and refuses.
 
 use super::place;
 use crate::ballot::Ballot;
@@ -37,7 +37,7 @@ pub struct Refusal {
     pub past: Ballot,
     /// The chosen layout, if this node knows of one newer than the proposer's.
     pub newer: Option<Box<Layout>>,
-    /// Always false; kept for the wire format. It meant that the ballot was far ahead of this node's clock.
+    /// Always false, and kept only for the wire format. Older releases set it if the ballot was far ahead of the node's clock.
     pub is_ahead: bool,
 }
 
@@ -48,7 +48,8 @@ impl Acceptor {
         self.value.as_ref()
     }
 
-    /// Whether the accepted layout is newer than `chosen`. If so, it may have been chosen without this node being told.
+    /// Whether this node has accepted a layout newer than `chosen`, the last one that it knows a majority accepted. If so, the
+    /// newer layout may have reached a majority too, without this node being told.
     #[must_use]
     pub fn is_ahead_of(&self, chosen: Option<&Layout>) -> bool {
         let accepted = self.value.as_ref().map(place);
@@ -74,7 +75,8 @@ impl Acceptor {
         }
         self.promise(ballot);
 
-        // A layout that was accepted in an older era is void, and its ballot must not outrank those of the new era.
+        // Forget a layout that was accepted before the latest `unsafe-recover`, that is, in an older era. It is void, and its
+        // ballot must not outrank the layouts accepted since.
         let era = chosen.map_or(known.0, |chosen| chosen.era.max(known.0));
         if self.value.as_ref().is_some_and(|value| value.era < era) {
             self.accepted = Ballot::ZERO;
@@ -92,7 +94,7 @@ impl Acceptor {
     /// sent.
     ///
     /// # Errors
-    /// The refusal to send back: a higher ballot was promised, or a different layout of this version or a later one is chosen.
+    /// The refusal to send back: a higher ballot was promised, or `chosen` differs from `layout` and is at least as new.
     pub fn accept(
         &mut self,
         ballot: Ballot,

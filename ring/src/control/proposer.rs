@@ -1,8 +1,8 @@
 //! One attempt to read or change the layout, at one ballot.
 //!
-//! A driver sends what [`Step`] says and feeds the replies back. The state machine alone decides whom to ask, whether an
-//! unsettled layout is in the way, and when a layout is chosen. Only replies to the current round may be fed in: once a step says
-//! Accept, the driver drops late replies to the Prepares.
+//! The caller, or *driver*, sends the messages that each [`Step`] asks for, and passes in the replies. This state machine decides
+//! which nodes to ask, whether an earlier proposal must be completed first, and when a layout is chosen. Once a step asks for an
+//! Accept, the driver must drop late replies to the Prepares.
 
 use super::acceptor::{Promise, Refusal};
 use super::sets::ControlSets;
@@ -15,22 +15,23 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What the driver does next.
+/// What the caller of the proposer must do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Wait for more replies.
     Wait,
-    /// Send a Prepare of the attempt's ballot to these nodes, which have not been asked yet. They belong to the sets of the base,
-    /// [`Proposer::unsettled`] or [`Proposer::proposal`].
+    /// Send a Prepare of the attempt's ballot to these nodes, which have not been asked yet. They are in the control sets of the
+    /// starting layout, [`Proposer::unsettled`] or [`Proposer::proposal`].
     Prepare(Vec<NodeId>),
-    /// The base is the newest chosen layout: stop here, or call [`Proposer::propose`].
+    /// The layout that the attempt started from is the newest chosen one. Stop here, or call [`Proposer::propose`] to change it.
     Decide,
     /// Send an Accept of this layout, at the attempt's ballot, to these nodes.
     Accept(Arc<Layout>, Vec<NodeId>),
-    /// This layout is chosen: either our proposal or one that was found unsettled. Store it and, if it is not the intended one,
-    /// start over with it as the base.
+    /// A majority has accepted this layout, so store it. It is either our proposal, or an unfinished earlier one that this
+    /// attempt completed. If it is not the intended layout, start a new attempt from it.
     Chosen(Arc<Layout>),
-    /// A node reported this chosen layout, which is newer than the base. Store it and start over with it as the base.
+    /// A node reported this chosen layout, which is newer than the one that the attempt started from. Store it, and start a new
+    /// attempt from it.
     Newer(Arc<Layout>),
     /// This attempt cannot succeed: back off, then start over with a ballot above `past`. If an Accept was sent, its layout may
     /// still be chosen.
@@ -52,7 +53,7 @@ pub struct Proposer {
     /// The highest accepted ballot among the promises. `unsettled` is its layout, if that is newer than the base.
     highest: Ballot,
     unsettled: Option<Arc<Layout>>,
-    /// The base's proposed successor, used only if nothing is unsettled.
+    /// The layout that the caller wants to follow `base`. It is sent only if `unsettled` is `None`.
     proposal: Option<Arc<Layout>>,
     past: Ballot,
     phase: Phase,
@@ -103,7 +104,8 @@ impl Proposer {
         &self.base
     }
 
-    /// The era and version that a Prepare reports as known to be chosen.
+    /// Returns the era and version of the starting layout. A Prepare carries them, so that nodes can tell whether they have a
+    /// newer one.
     #[must_use]
     pub fn known(&self) -> (Era, u64) {
         place(&self.base)
@@ -175,8 +177,10 @@ impl Proposer {
         }
     }
 
-    /// Proposes the base's successor, after [`Step::Decide`]. If it has a different control set, a majority of that set must
-    /// promise first: once any node has accepted a layout, nothing can be decided without that layout's sets.
+    /// Proposes `next` as the next layout. Call this after [`Step::Decide`].
+    ///
+    /// If `next` has a different control set (the nodes that vote on layouts), a majority of that set must promise first. This
+    /// shows that the set is reachable: once any node has accepted `next`, nothing can be decided without that set.
     ///
     /// # Errors
     /// If `next` is not a valid successor, or the attempt is not waiting for a decision.
@@ -191,8 +195,8 @@ impl Proposer {
     }
 
     fn go_on_preparing(&mut self) -> Step {
-        // An unsettled layout takes priority over our proposal. Ask its control sets only once the base's have promised, because
-        // until then a promise may still replace it.
+        // An unfinished earlier proposal (`unsettled`) takes priority over ours. Contact its voters only after a majority of the
+        // voters of `base` has promised, because until then another promise may change `unsettled`.
         let next = self.unsettled.clone().or_else(|| self.proposal.clone());
         let mut wanted = (self.sets_of)(&self.base);
         if self.verdict(&wanted) == Verdict::Reached

@@ -19,7 +19,8 @@ struct Set {
 }
 
 impl ControlSets {
-    /// A layout's control set, plus the previous one during a change. Each needs a majority.
+    /// Returns the nodes that vote on `layout`: its control set and, while that set is being replaced, the previous one. A
+    /// decision needs a majority of each.
     #[must_use]
     pub fn of(layout: &Layout) -> Self {
         let (control, before) = Self::ids(layout);

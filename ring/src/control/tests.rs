@@ -25,7 +25,7 @@ fn at(time: u64) -> Ballot {
     }
 }
 
-/// Nodes 0 to 6; `mark` tells layouts of one version apart.
+/// Builds a layout of nodes 0 to 6. `mark` makes two layouts with the same version differ.
 fn layout(version: u64, control: &[u16], before: &[u16], mark: &str) -> Layout {
     let node = |number| {
         NodeEntry::new(
@@ -218,7 +218,8 @@ fn a_change_of_the_control_set_takes_a_majority_of_each() {
     );
 }
 
-/// If one member accepted such a layout, it would have to be settled before any other change. That needs the unreachable nodes.
+/// A layout that hands control to unreachable nodes must never be sent in an Accept. If even one node accepted it, every later
+/// change would have to complete it first, which needs those unreachable nodes.
 #[test]
 fn a_control_set_that_does_not_answer_is_never_accepted() {
     let proposing = || {
@@ -235,7 +236,7 @@ fn a_control_set_that_does_not_answer_is_never_accepted() {
     assert_eq!(proposer.silent(id(3)), Step::Wait);
     assert_eq!(proposer.promised(id(4), nothing()), Step::Wait);
     assert_eq!(proposer.silent(id(5)), Step::Failed { past: Ballot::ZERO });
-    // An unsettled layout that a new member reports takes priority over our proposal.
+    // If a node of the new control set reports an unfinished earlier proposal, that proposal takes priority over ours.
     let mut proposer = proposing();
     let other = layout(6, &[3, 4, 5], &[0, 1, 2], "other");
     assert_eq!(proposer.promised(id(3), shows(7, &other)), Step::Wait);
@@ -302,8 +303,8 @@ fn only_a_next_version_with_an_overlapping_control_set_may_follow() {
     }
 }
 
-/// A recovery creates a layout without using the register. A layout that was accepted before the recovery must not hide one
-/// accepted after it, even if its ballot is higher.
+/// `unsafe-recover` begins a new era with a layout that bypasses the normal vote. A layout accepted in the old era must not win
+/// over one accepted in the new era, even if the old ballot is higher.
 #[test]
 fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
     let old = layout(6, &[0, 1, 2], &[], "old era");
@@ -329,7 +330,8 @@ fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
         (at(50), Some(old.clone()))
     );
 
-    // Two of three have accepted a successor at a lower ballot than the old one: it is settled, not overwritten.
+    // Node 1 has accepted `next` in the new era, and node 2 a layout of the old era at a higher ballot. `next` may already be
+    // chosen, so the proposer must complete it and not overwrite it.
     let recovered = Arc::new(recovered);
     let mut next = (*recovered).clone();
     next.version += 1;

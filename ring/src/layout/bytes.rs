@@ -2,8 +2,8 @@
 //! level share a byte. Storage classes are encoded only from the level that introduced them, and revoked ids and pools only if
 //! there are any.
 //!
-//! The first release has no levels and reads that byte as N, which must be 1, 3 or 5. So it accepts layouts of level 0, whose
-//! encoding is unchanged, and refuses all others, wherever they come from.
+//! Sharing the byte locks out Ringfort's first release, which knows no feature levels. That release reads the whole byte as N,
+//! which must be 1, 3 or 5. So it accepts layouts of level 0 and refuses all others, wherever they come from.
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
 use crate::id::{ClusterId, Epoch, Era};
@@ -14,7 +14,7 @@ use core::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The number of replicas occupies this many low bits of a byte, and the feature level the bits above them.
+/// The bit position of the feature level, in the byte that it shares with the number of replicas.
 const LEVEL_SHIFT: u32 = 3;
 const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 
@@ -37,7 +37,8 @@ struct Fields {
     rows: Vec<Row>,
 }
 
-/// Packs the number of replicas and the feature level into one byte. Too large a number is clamped to 7, which is still invalid.
+/// Packs the number of replicas and the feature level into one byte. A replica count above 7 is clamped to 7, so that it neither
+/// spills into the level nor turns into a valid count.
 fn replicas_and_level(layout: &Layout) -> u8 {
     layout.replicas.min(REPLICAS_MASK) | (layout.level.0 << LEVEL_SHIFT)
 }

@@ -129,7 +129,7 @@ fn a_disk_can_be_lost_only_while_others_are_a_majority() {
     let can_lose = |layout: &Layout, disk| layout.can_lose(DiskId::from_u128(disk));
     assert!(can_lose(&layout, 10) && can_lose(&layout, 31));
     layout.disks[1].standing = DiskStanding::Out;
-    // Disk 10 is one of only two voters left. The second row's new member does not count as a voter yet.
+    // Disk 10 is one of only two voters left. The disk that is joining the second partition does not count as a voter yet.
     assert!(!can_lose(&layout, 10));
     assert!(can_lose(&layout, 31));
     layout.disks[1].standing = DiskStanding::In;
@@ -161,8 +161,9 @@ fn a_layout_reads_back_from_its_bytes() {
     }
 }
 
-/// The first release reads the byte after cluster, era and version as the number of replicas, and refuses anything but 1, 3 or 5.
-/// Only this keeps it from running in a cluster whose stored formats it cannot read.
+/// Ringfort's first release must refuse a layout above feature level 0, because it cannot read that cluster's data. Its only
+/// check is that the byte after cluster, era and version, which it reads as the number of replicas, is 1, 3 or 5. So a higher
+/// level must make that byte invalid.
 #[test]
 fn the_first_release_reads_a_layout_at_level_0_and_no_other() {
     type Head = (ClusterId, Era, u64, u8);

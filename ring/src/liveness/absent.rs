@@ -1,8 +1,8 @@
 //! Disks that hang or are missing while their node answers.
 //!
-//! Such a disk is marked out after the same time as a node that is down. That cannot be undone, so it happens only if the other
-//! disks can take everything that the disk holds. Otherwise the disk is *overdue*: it stays in, its replicas are rebuilt
-//! elsewhere, and data that fits nowhere else waits for its return.
+//! Such a disk is marked out (given up) after the same time as a node that is down. That cannot be undone, so it happens only if
+//! the other disks can take everything that the disk holds. Otherwise the disk is *overdue*: it is not marked out, its replicas
+//! are rebuilt elsewhere, and data that fits nowhere else waits for its return.
 
 use super::brakes::FILL_PERCENT;
 use super::{Facts, LivenessSettings};
@@ -117,8 +117,8 @@ impl Survivors<'_> {
         replicas
     }
 
-    /// Whether the working disks on the nodes that `counts` selects can spread replicas over nodes and zones as well as all disks
-    /// do now.
+    /// Whether replicas could be spread over nodes and zones as widely as now, using only working disks. Only nodes for which
+    /// `counts` returns true are considered.
     fn keep_copies_apart(&self, counts: impl Fn(&NodeEntry) -> bool) -> bool {
         let is_in = |disk: &DiskEntry, node: &NodeEntry| {
             disk.standing == DiskStanding::In && node.standing != NodeStanding::Out
@@ -130,8 +130,8 @@ impl Survivors<'_> {
         caps.is_some_and(|(before, after)| !after.is_looser_than(before))
     }
 
-    /// Whether the working disks on the nodes that `counts` selects can spread the fragments of every pool that uses disk number
-    /// `at`.
+    /// Whether every erasure-coded pool that uses disk number `at` could keep its required fault tolerance, using only working
+    /// disks. Only nodes for which `counts` returns true are considered.
     fn keep_fragments_apart(&self, at: usize, counts: impl Fn(&NodeEntry) -> bool) -> bool {
         let layout = self.layout;
         let mut pools = layout.live_pools().filter(|pool| {
@@ -162,8 +162,8 @@ impl Survivors<'_> {
         left * 100 >= all.saturating_mul(percent)
     }
 
-    /// Whether the working disks have space for the data of disk number `at`, whose node is `own`. If the failure domains keep
-    /// that data on its node or in its zone, only the space there counts.
+    /// Whether the working disks have space for the data of disk number `at`, whose node is `own`. To keep replicas apart, that
+    /// data may have to stay on the same node or in the same zone. In that case, only the free space there counts.
     fn have_room(
         &self,
         own: &NodeEntry,
@@ -238,7 +238,8 @@ mod tests {
         first_layout(&topology, 256).unwrap()
     }
 
-    /// The second at which a disk is first marked out. The absent ones respond once, after 100 seconds.
+    /// Simulates 800 seconds, and returns the second at which a disk is first marked out. The disks in `absent` respond only
+    /// once, at second 100.
     fn out_at(layout: &Layout, absent: &[u128], used: u64) -> Option<u64> {
         let absent: Vec<DiskId> = absent.iter().copied().map(DiskId::from_u128).collect();
         let serving = layout.disks.iter().filter(|it| !absent.contains(&it.id));
@@ -266,7 +267,8 @@ mod tests {
         assert_eq!(out_at(&coded(2), &[11], 100), None);
     }
 
-    /// Whether disk 11 is overdue, after it or its whole node has been gone for long.
+    /// Whether the replicas on disk 11 are due to be rebuilt elsewhere after 700 seconds of absence. With `with_node`, the disk's
+    /// whole node is absent.
     fn is_overdue(layout: &Layout, used: u64, with_node: bool) -> bool {
         let (disk, node) = (DiskId::from_u128(11), NodeId::from_u128(1));
         let serving = layout.disks.iter().filter(|it| it.id != disk);

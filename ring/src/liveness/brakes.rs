@@ -1,4 +1,5 @@
-//! The brakes: what keeps a node that is down from being marked out.
+//! The safety checks, or *brakes*, that can keep an unreachable node from being marked out, which would move its partitions to
+//! other nodes.
 //!
 //! Rebuilding a node's partitions elsewhere costs traffic and space, and is useless if the network is what broke. When much of
 //! a cluster is gone at once, a person must decide.
@@ -12,16 +13,16 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// Why a node that is down is not out.
+/// A reason not to mark an unreachable node out, and so not to rebuild its partitions elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Brake {
-    /// Everything has a single copy, so there is nothing to rebuild from.
+    /// The cluster keeps only one replica of each partition, so there is nothing to rebuild from.
     OnlyCopy,
     /// Nodes of another zone are out, and their partitions have not been rebuilt yet.
     OtherZone,
-    /// Too few nodes would stay in.
+    /// Too few nodes would remain in service.
     TooManyOut,
-    /// The remaining nodes could not spread copies over as many nodes and zones as now.
+    /// The remaining nodes could not spread replicas over as many nodes and zones as now.
     TooFewPlaces,
     /// The disks that are left have no room for what the node holds.
     TooFewBytes,
@@ -54,8 +55,8 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// For each node, whether it holds a standard partition or a pool's moving partition. Other partitions do not count, because
-    /// they may have nowhere to go.
+    /// For each node, whether it holds data that would have to be rebuilt elsewhere: a standard partition, or an erasure-coded
+    /// partition that is moving. Other partitions are ignored, because there may be no other disk that can take them.
     holds: Vec<bool>,
 }
 
@@ -98,7 +99,7 @@ impl<'a> Brakes<'a> {
         }
     }
 
-    /// Counts a node as out from here on.
+    /// Makes later checks treat `node` as marked out.
     pub(super) fn count_out(&mut self, node: usize) {
         self.is_out[node] = true;
     }
@@ -153,7 +154,7 @@ impl<'a> Brakes<'a> {
         disks.any(|disk| disk.standing == DiskStanding::In && disk.capacity_bytes > 0)
     }
 
-    /// Whether the remaining, responsive nodes could keep copies as far apart as the nodes that are in now.
+    /// Whether replicas could be spread over nodes and zones as widely as now, without `node` and the other unreachable nodes.
     fn are_copies_apart(&self, node: usize) -> bool {
         let is_in = |disk: &DiskEntry| {
             let index = usize::from(disk.node);

@@ -1,11 +1,11 @@
-//! Sums up the reports about one node.
+//! Combines the other nodes' reports on how long one node has been silent.
 
 use super::LivenessSettings;
 use crate::id::NodeId;
 use crate::layout::{Layout, NodeStanding};
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// The last report of each reporter.
+/// The latest report on one node's silence from each node that watches it.
 #[derive(Clone, Debug)]
 pub(super) struct Reports(BTreeMap<NodeId, Report>);
 
@@ -24,7 +24,8 @@ pub(super) struct Evidence {
     pub(super) is_suspect: bool,
     /// Enough reporters have not heard from the node for `down_after_ms`, and they outnumber those that still hear it.
     pub(super) is_down: bool,
-    /// The shortest silence among the reporters that consider the node down, or 0 if it is not down.
+    /// How long the node has been silent, in milliseconds: the minimum over the reporters that consider it down. Zero if the node
+    /// is not down.
     pub(super) agreed_ms: u64,
 }
 
@@ -39,8 +40,9 @@ impl Reports {
 
     /// Sums up the reports about the node `about`, capping each reported silence at `silent_most_ms`.
     ///
-    /// A reporter that is itself down is ignored, because its own network may be at fault. But if all reporters are down, their
-    /// reports of hearing the node count. Otherwise nodes that were all cut off at once would never be up again.
+    /// A reporter that is itself considered down is ignored, because its own network may be at fault. There is one exception: if
+    /// all reporters are down, a report that the node was heard does count. Otherwise, after an outage of the whole network, no
+    /// node could ever be considered up again.
     pub(super) fn judge(
         &self,
         now_ms: u64,

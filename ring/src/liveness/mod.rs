@@ -1,17 +1,18 @@
-//! Failure detection: decides when a node is suspect, down, out, and in again (docs/internals/design/moves.md).
+//! Failure detection: decides when a node is suspect, down, out of service, or back in service (docs/internals/design/moves.md).
 //!
 //! This is a state machine. Nodes report how long others have been silent ([`Liveness::observe`]), disks report how long their
 //! syncs take ([`Liveness::observe_sync`]), and [`Liveness::tick`] returns the verdicts. The state is not stored anywhere else: a
-//! new conductor starts empty, and is as cautious as if everything had just started.
+//! node that takes over the monitoring starts with no history, and is as cautious as if everything had just started.
 //!
 //! - *suspect*: at least half of the reporters have not heard from the node recently. Requests avoid it;
 //! - *down*: enough reporters, in distinct zones if there are several, have not heard from it for long, and they outnumber those
 //!   that have;
-//! - *out*: down for so long that its partitions go to others, unless a brake ([`Brake`]) holds it;
+//! - *out*: down for so long that its partitions go to others, unless a safety check ([`Brake`]) prevents that;
 //! - *returning*: heard again, but not yet for long enough. The more often a node has flapped, the longer that takes.
 //!
-//! A verdict holds for the layout version that [`Liveness::tick`] was given. A caller that acts on [`Verdict::Out`] proposes
-//! exactly the next version, and drops the verdict if another change wins; so the brakes count correctly either way.
+//! A verdict holds for the layout version that [`Liveness::tick`] was given. A caller that acts on [`Verdict::Out`] must propose
+//! it as the very next version, and drop the verdict if another change gets that version. This ensures that the safety checks
+//! know of every node that is about to be marked out.
 
 use crate::id::{DiskId, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
@@ -43,13 +44,16 @@ pub enum Verdict {
     Returning(NodeId),
     /// The node is up again. Reported once.
     Up(NodeId),
-    /// The node's partitions must go to others: set its standing to out. Repeated until the layout says so.
+    /// The caller should mark the node out, so that its partitions move to other nodes. Reported on every tick until the layout
+    /// shows the change.
     Out(NodeId),
     /// The node has been down long enough to be marked out, but a safety check prevents that. Reported once for each reason.
     Held(NodeId, Brake),
-    /// The node is out and has been back for long enough: set its standing to in. Repeated until the layout says so.
+    /// The node is marked out, but has been reachable for long enough that the caller should put it back in service. Reported on
+    /// every tick until the layout shows the change.
     BackIn(NodeId),
-    /// The disk is lost, or has been absent for too long: set its standing to out. Repeated until the layout says so.
+    /// The disk is lost or has been absent for too long, so the caller should mark it out. Reported on every tick until the
+    /// layout shows the change.
     DiskOut(DiskId),
     /// The disk's syncs are slow: route around it. This alone never marks it out. Reported once.
     Slow(DiskId),
@@ -81,14 +85,16 @@ pub struct NodeState {
     pub due_ms: Option<u64>,
     /// How often the node went down recently.
     pub flaps: u32,
-    /// The safety check that keeps the node from being marked out, or that would if the node were due now.
+    /// The safety check, if any, that keeps the node from being marked out. If the node has not been down for long enough yet,
+    /// this is the check that would apply.
     pub held: Option<Brake>,
 }
 
 /// What the caller knows about the disks, as input to [`Liveness::tick`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
-    /// Disks that can no longer be trusted: a sync failed, the disk is an old copy, or it has bit rot that cannot be pinpointed.
+    /// Disks that can no longer be trusted: a sync failed, the disk was rolled back to an older state, or it has bit rot that
+    /// cannot be pinpointed.
     pub lost: &'a [DiskId],
     /// How many bytes each disk holds, if known. If none is known, free space is not checked.
     pub used_bytes: &'a [(DiskId, u64)],
@@ -102,8 +108,8 @@ pub struct Liveness {
     disks: BTreeMap<DiskId, SlowDisk>,
     absent: AbsentDisks,
     overdue: BTreeSet<DiskId>,
-    /// Nodes that were reported out at layout version `proposed_for`. They count as out until the version changes, because the
-    /// caller may be proposing that change.
+    /// The nodes for which `tick` returned `Verdict::Out` at layout version `proposed_for`. The safety checks treat them as out
+    /// until the version changes, because the caller may be applying those verdicts.
     proposed: BTreeSet<NodeId>,
     proposed_for: u64,
     last_tick_ms: Option<u64>,
@@ -116,14 +122,14 @@ struct Watched {
     since_ms: u64,
     /// When the node was last heard before it most recently went down.
     silent_since_ms: u64,
-    /// Since when the node has been down; kept while it is returning, so that a flapping node is eventually out.
+    /// When the node went down. A brief return does not reset this, so that a flapping node is eventually marked out.
     down_since_ms: u64,
     /// Since when the node has been continuously observed to be down.
     confirmed_since_ms: u64,
     flaps: u32,
     last_flap_ms: u64,
     held: Option<Brake>,
-    /// The brake that would apply to a node that is down but not yet due to be out.
+    /// The safety check that would keep this node from being marked out, once it has been down for long enough.
     would_hold: Option<Brake>,
     was_out: bool,
     /// When the node first appeared in the layout; `None` if that was before monitoring started.
@@ -278,8 +284,9 @@ impl Liveness {
         verdicts
     }
 
-    /// Marks a node's disks overdue if `STANDARD` is erasure-coded and lack of space keeps the node from being marked out. Only
-    /// its fragments lack space then, so its replicated metadata can be rebuilt now.
+    /// Adds to `self.overdue` the disks of each down node that cannot be marked out for lack of space, so that their replicated
+    /// partitions are rebuilt anyway. This applies only if `STANDARD` is erasure-coded: the fragments then take up the space, and
+    /// the replicated partitions hold little more than metadata.
     fn add_overdue_nodes(&mut self, layout: &Layout) {
         let is_held = |disk: &&DiskEntry| {
             let node = layout.nodes.get(usize::from(disk.node));
@@ -299,8 +306,8 @@ impl Liveness {
         };
         let nodes = layout.nodes.iter().filter_map(|node| {
             let watched = self.watched.get(&node.id)?;
-            // A node that has just joined cannot have been silent before it joined. Clocks may be set back: ignore times in the
-            // future.
+            // Cap a node's reported silence at the time since it joined. Ignore a join time in the future, which means that the
+            // clock was set back.
             let joined_ms = watched.joined_ms.filter(|joined_ms| *joined_ms <= now_ms);
             let most_ms = joined_ms.map_or(u64::MAX, |joined_ms| now_ms.saturating_sub(joined_ms));
             let reports = &watched.reports;
@@ -355,7 +362,7 @@ impl Liveness {
 
         let mut would_hold = BTreeMap::new();
         if !due.is_empty() || !waiting.is_empty() {
-            // Nodes that were already reported come first: their change may be in progress.
+            // Handle first the nodes that already got an `Out` verdict, because the caller may be applying it.
             due.sort_unstable();
             let silent = self.silent();
             let mut brakes = Brakes::new(layout, facts, &silent, &self.proposed);

@@ -7,7 +7,7 @@ pub struct LivenessSettings {
     pub suspect_after_ms: u64,
     /// Silence after which a node is down, in milliseconds.
     pub down_after_ms: u64,
-    /// How long a node is down before it is out, in milliseconds.
+    /// How long a node must be down before it is marked out and its partitions are rebuilt elsewhere, in milliseconds.
     pub out_after_ms: u64,
     /// The age at which a report is ignored, in milliseconds.
     pub report_ttl_ms: u64,
@@ -16,7 +16,7 @@ pub struct LivenessSettings {
     pub steady_ms: u64,
     /// The limit up to which `steady_ms` doubles, in milliseconds.
     pub steady_max_ms: u64,
-    /// How long a node must avoid going down for one flap to be forgotten, in milliseconds.
+    /// How long it takes for one of a node's past outages to be forgotten, if it has no new one, in milliseconds.
     pub flap_forget_ms: u64,
     /// The percentage of nodes, and of disks, that must remain in service when one is marked out automatically.
     pub in_min_percent: u64,

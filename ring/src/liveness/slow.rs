@@ -7,7 +7,7 @@ use super::LivenessSettings;
 pub(super) struct SlowDisk {
     is_slow: bool,
     was_slow: bool,
-    /// Since when the syncs have been fast although `is_slow` is set, or slow although it is not.
+    /// When the reported sync times began to contradict `is_slow`, or `None` if they agree with it.
     differs_since_ms: Option<u64>,
     last_ms: u64,
 }
@@ -24,7 +24,7 @@ impl SlowDisk {
             self.differs_since_ms = None;
             return;
         }
-        // Time without reports does not count.
+        // Restart the timer after a long gap between reports.
         let since_ms = self.differs_since_ms.filter(|_| !has_gap).unwrap_or(now_ms);
         self.differs_since_ms = Some(since_ms);
         if now_ms.saturating_sub(since_ms) >= settings.slow_for_ms {
@@ -33,7 +33,8 @@ impl SlowDisk {
         }
     }
 
-    /// Returns whether the disk is slow, if that has changed since the last call. A disk that has stopped syncing is not slow.
+    /// Returns the new value of `is_slow` if it has changed since the last call, and otherwise `None`. A disk that has reported
+    /// no syncs for a long time stops counting as slow.
     pub(super) fn change(&mut self, now_ms: u64, settings: &LivenessSettings) -> Option<bool> {
         let quiet_ms = now_ms.saturating_sub(self.last_ms);
         if quiet_ms > settings.slow_for_ms.saturating_mul(10) {

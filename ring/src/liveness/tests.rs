@@ -43,7 +43,7 @@ struct World {
     now_ms: u64,
     silent: BTreeSet<NodeId>,
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// When a reporter last heard another.
+    /// For each pair of nodes, when one last heard from the other.
     heard_ms: BTreeMap<(NodeId, NodeId), u64>,
     lost: Vec<DiskId>,
     sync_ms: BTreeMap<DiskId, u64>,
@@ -269,7 +269,8 @@ fn an_out_on_its_way_counts() {
         }
     }
     assert_eq!(seen, [Verdict::Out(e)]);
-    // The verdict for e is not applied. Node d becomes due too, and sorts before e, but must wait.
+    // Leave the `Out` verdict for node e unapplied. Node d is soon down for long enough too, and sorts first, but must get no
+    // verdict while e's is pending.
     for _ in 0..100 {
         assert_eq!(outs(world.second(true)), [Verdict::Out(e)]);
     }
@@ -278,7 +279,7 @@ fn an_out_on_its_way_counts() {
     for _ in 0..100 {
         assert_eq!(outs(world.second(true)), []);
     }
-    // A new version in which e is still in voids that proposal, so now d is marked out.
+    // Once the layout has a new version without e marked out, the verdict for e can no longer be applied. So now d is marked out.
     world.layout.version += 1;
     assert_eq!(outs(world.second(true)), [Verdict::Out(world.id("d"))]);
 }

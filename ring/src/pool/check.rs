@@ -8,8 +8,9 @@ use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::vec::Vec;
 
-/// Checks that pools are numbered in order, that they and the classes divide the partitions among them, that a class has at most
-/// one current pool, and that each row has one member for each slot.
+/// Checks the layout's erasure-coded pools. They must be numbered in order, and their partitions must follow those of earlier
+/// pools and classes without gaps or overlaps. A storage class may have at most one current pool, and no move may change a disk's
+/// position within a partition.
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     let mut end = layout.standard_partitions();
     if !layout.pools.is_empty() && (layout.level < level::ERASURE_CODES || end == 0) {
@@ -38,15 +39,17 @@ pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     Ok(())
 }
 
-/// Whether every disk that stays in a moving row keeps its slot.
+/// Whether every disk that stays in a moving partition has the same position among the old and the new members. That position,
+/// its slot, determines which fragment of each chunk the disk holds.
 fn has_fixed_slots(row: &Row) -> bool {
     let is_member = |new: &Member| row.deciders().iter().any(|old| old.disk == new.disk);
     let mut pairs = row.deciders().iter().zip(row.wanted());
     pairs.all(|(old, new)| old.disk == new.disk || !is_member(new))
 }
 
-/// Checks that `next` keeps the pools of `base`, drops only closed ones, leaves members in their slots, and starts no move that
-/// puts too many fragments into one failure domain.
+/// Checks that the erasure-coded pools change only in allowed ways from `base` to `next`. Every pool must stay listed, and may
+/// become `Dropped` only from `Closed`. Disks must keep their positions within a partition. No new move may put too many
+/// fragments on one node or in one zone.
 pub(crate) fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> {
     let fixed = |it: &Pool| (it.class, it.code, it.first, it.partitions, it.since);
     for was in &base.pools {

@@ -1,4 +1,4 @@
-//! Points a storage class to a pool, or back to replicas.
+//! Sets or removes a storage class's erasure code, and creates the pool of partitions for that code.
 
 use super::{Pool, PoolId, PoolState, fit};
 use crate::assign;
@@ -12,20 +12,21 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A pool gets as many partitions as the cluster has standard ones, up to this number, so that it can spread over future disks.
+/// A new erasure-coded pool gets at least this number of partitions, so that it can spread over disks that are added later. If
+/// the cluster has fewer standard partitions, their number is the minimum instead.
 const PARTITIONS_FOR_GROWTH: u32 = 1_024;
-/// A pool gets enough partitions for each disk to hold about this many, or more.
+/// The number of a new pool's partitions that each disk should hold at least, on average.
 const PARTITIONS_PER_DISK: usize = 64;
-/// A pool is outgrown when a new one would have this many times its partitions.
+/// A pool has too few partitions for the cluster once a newly created pool would get `OUTGROWN_FACTOR` times as many.
 const OUTGROWN_FACTOR: u32 = 6;
 /// The maximum number of members, summed over the partitions of all pools. This bounds the size of the layout.
 const MEMBERS_MAX: usize = 1 << 19;
 
 impl Layout {
-    /// A new cluster's first layout, changed so that `STANDARD` has a code.
+    /// Makes the `STANDARD` storage class use the erasure code `code`, in a new cluster's first layout.
     ///
     /// # Errors
-    /// If the code does not fit the disks. The sentence names codes that do.
+    /// If the code does not fit the disks. The message lists codes that do.
     pub fn with_first_code(mut self, code: Code) -> Result<Self, LayoutError> {
         let since = Epoch(self.version);
         create(&mut self, None, code, Vec::new(), since)?;
@@ -40,8 +41,8 @@ impl Layout {
     }
 }
 
-/// Sets or removes a class's erasure code, as part of building the next version of `layout`. Reuses a pool of the class with that
-/// code, unless the pool is closed or has too few partitions for today's disks.
+/// Sets or removes a class's erasure code, as part of building the next version of `layout`. If the class has used this code
+/// before, its pool of partitions is reused, unless that pool is being removed or has too few partitions for today's disks.
 pub(crate) fn set_code(
     layout: &mut Layout,
     class: Option<ClassName>,

@@ -1,4 +1,4 @@
-//! Whether a code fits the disks, and which codes would.
+//! Checks whether there are enough disks, nodes and zones for an erasure code, and suggests other codes if not.
 
 use super::{Pool, PoolState};
 use crate::assign::fragment_room;
@@ -9,7 +9,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// An error suggests codes with up to this many parity fragments, or as many as the refused code if that has more.
+/// The most parity fragments in the erasure codes that an error message suggests. If the refused code has more, its number is the
+/// limit instead.
 const SUGGESTED_PARITY_MAX: usize = 4;
 
 impl Layout {
@@ -20,7 +21,7 @@ impl Layout {
     }
 }
 
-/// How many fragments of a chunk can be placed so that they survive `required`.
+/// Returns how many fragments of one chunk fit on the pool's disks, if the chunk must survive the failures in `required`.
 fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
     if layout.replicas == 1 {
         return 0;
@@ -31,7 +32,8 @@ fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
 /// Refuses a change that leaves too few disks, nodes or zones for a pool's fragments, unless the shortage is no worse than
 /// before.
 ///
-/// A pool that gets no new chunks only has to keep its present fault tolerance, even if the change lets replicas survive more.
+/// An erasure-coded pool must normally survive as many failures as replicas would, so adding a node or zone can raise the
+/// requirement. A pool that gets no new chunks is exempt: it only has to keep its present fault tolerance.
 pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     for pool in after.live_pools() {
         let is_current = pool.state == PoolState::Current;
@@ -116,7 +118,8 @@ fn reason(tables: &Layout, code: Code, required: Tolerance) -> String {
     )
 }
 
-/// The range of codes with `m` parity fragments that fit.
+/// Describes the erasure codes with `m` parity fragments that fit the disks, for example "2+2 to 4+2". Returns `None` if none
+/// fits.
 fn codes_that_fit(tables: &Layout, m: usize, required: Tolerance) -> Option<String> {
     let codes = Code::all().filter(|code| code.m() == m);
     let mut fitting =

@@ -1,8 +1,8 @@
-//! Removes a retired pool once it is empty, so that it no longer needs disks.
+//! Removes an erasure-coded pool that gets no new chunks and has become empty, so that it no longer needs disks.
 //!
-//! This takes two layout versions, because a slow writer can store a chunk after a member has reported that it has none. The
-//! first version closes the pool and raises its partitions' epochs, so members refuse such writers. If the members still report
-//! no chunks in the new epochs, the second version drops the pool.
+//! This takes two layout versions, because a slow writer can store a chunk just after a disk has reported that it has none. The
+//! first version marks the pool `Closed` and raises its partitions' epochs (membership versions), so that disks refuse such
+//! writers as outdated. If the disks then confirm that they have no chunks, the second version marks the pool `Dropped`.
 
 use super::{Pool, PoolState};
 use crate::id::{Epoch, PartitionId};
@@ -11,8 +11,8 @@ use crate::quorum::Replica;
 use crate::slots::Slot;
 use alloc::vec::Vec;
 
-/// Returns the next layout, in which one empty pool goes from retired to closed, or from closed to dropped. Returns `None` if
-/// there is no such pool.
+/// Returns the next layout, in which one empty pool takes a step towards removal: from `Retired` (gets no new chunks) to `Closed`
+/// (refuses writes), or from `Closed` to `Dropped` (has no disks). Returns `None` if there is no such pool.
 ///
 /// `is_empty` says whether a member reported a partition empty in the current epoch, and is `None` if it has not answered.
 #[must_use]
@@ -46,8 +46,10 @@ pub fn remove_empty(
     Some(next)
 }
 
-/// Whether a partition is certainly empty. Every member in service must have said so. A node that is out may return with its
-/// data, so its answer is needed too, unless any stored chunk would also have a piece on a member that answered.
+/// Whether an erasure-coded partition is certainly empty. Every member in service must have reported it empty.
+///
+/// A node that is marked out may return with its data, so its report is needed too. The exception is when the silent members are
+/// too few to have stored an acknowledged chunk on their own.
 fn holds_nothing(
     layout: &Layout,
     partition: PartitionId,

@@ -1,8 +1,8 @@
 //! The acceptor: what one replica promises, accepts and refuses for one register.
 //!
 //! These functions change no state. The caller passes in what it stores for the register ([`Slot`]) and for the partition
-//! ([`Guard`]). If the request is allowed, the caller raises the promise in memory, appends the record, fsyncs, and only then
-//! acknowledges. A refusal carries all the limits that the proposer's next attempt must satisfy.
+//! ([`Guard`]). If the request is allowed, the caller raises the promise in memory, appends the value to its log, fsyncs, and
+//! only then acknowledges. A refusal carries all the limits that the proposer's next attempt must satisfy.
 
 use crate::ballot::Ballot;
 use crate::hlc::Timestamp;
@@ -36,13 +36,14 @@ impl Slot {
 pub struct Guard {
     /// The partition's epoch (the version of its membership), as this replica has durably stored it.
     pub epoch: Epoch,
-    /// The generation of the bucket that this replica durably holds.
+    /// The bucket's generation (the version of its settings), as this replica has durably stored it.
     pub generation: Generation,
     /// Ballots at or below this are refused. Never decreases.
     pub floor: Ballot,
     /// The birth bound: a new value is refused if its operation began before this time. Never decreases.
     pub bound: Timestamp,
-    /// Upper limit of the promises made before the last restart. Everything at or below it is refused.
+    /// The latest ballot time that the replica may have promised before its last restart. A restart forgets promises, so all
+    /// ballots up to this time are refused.
     pub horizon: Timestamp,
     /// The replica's own wall clock, in milliseconds since 1970.
     pub now_ms: u64,
@@ -53,9 +54,9 @@ pub struct Guard {
 /// The fields that every request to a register carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Claim {
-    /// The epoch of the partition's row, as the proposer knows it.
+    /// The partition's epoch (the version of its membership), as the proposer knows it.
     pub epoch: Epoch,
-    /// The generation of the bucket, as the proposer knows it.
+    /// The bucket's generation (the version of its settings), as the proposer knows it.
     pub generation: Generation,
     /// The attempt's ballot.
     pub ballot: Ballot,
@@ -66,7 +67,7 @@ pub struct Claim {
 /// Why a replica refused a request, with all the limits that the proposer's next attempt must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusal {
-    /// The rule that refused.
+    /// Why the request was refused.
     pub reason: Reason,
     /// The ballot that the next attempt must exceed. It covers all of the replica's promises, including those before a restart.
     pub past: Ballot,
@@ -74,39 +75,39 @@ pub struct Refusal {
     pub floor: Ballot,
     /// The replica's birth bound: it refuses new values from operations that began before this time.
     pub bound: Timestamp,
-    /// The replica's epoch of the partition.
+    /// The partition's epoch (the version of its membership), as the replica knows it.
     pub epoch: Epoch,
-    /// The replica's generation of the bucket.
+    /// The bucket's generation (the version of its settings), as the replica knows it.
     pub generation: Generation,
     /// The replica's wall clock, milliseconds since 1970.
     pub clock_ms: u64,
 }
 
-/// Which rule refused.
+/// Why a replica refused a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Reason {
     /// Another ballot was promised or accepted.
     Promised,
-    /// The ballot may be covered by a promise made before a restart.
+    /// The replica has restarted and forgotten its promises, and one of them may have been higher than this ballot.
     Horizon,
     /// The ballot is at or below the partition's floor, up to which the replica refuses all ballots.
     Floor,
-    /// The operation is too old: it began before the replica's birth bound.
+    /// The operation began too long ago, before the cut-off time in `Guard::bound`.
     Bound,
-    /// The epoch differs from the replica's.
+    /// The request and the replica have different versions (epochs) of the partition's membership.
     Epoch,
-    /// The bucket's generation is older than the replica's.
+    /// The request was made under an older version (generation) of the bucket's settings than the replica knows.
     Generation,
     /// The ballot is too far ahead of the replica's clock.
     ClockAhead,
-    /// The value ends a lock that has not yet expired by the replica's clock.
+    /// The write is allowed only after an object lock has expired, and by the replica's clock it has not.
     Locked,
 }
 
 /// What to do with an Accept that is not refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Accepting {
-    /// Append, fsync, acknowledge.
+    /// Append the value to the log, fsync it, and then acknowledge.
     Append,
     /// The same ballot is already durable: acknowledge again.
     AlreadyDurable,
@@ -129,9 +130,10 @@ fn refusal(slot: &Slot, guard: &Guard, reason: Reason) -> Refusal {
     }
 }
 
-/// Checks the rules that apply to every request, including reads: epoch and generation.
+/// Checks that a request and the replica agree on the partition's membership (`epoch`) and the bucket's settings (`generation`).
+/// This applies to every request, including reads.
 ///
-/// If the claim has a *higher* generation, the caller must durably adopt it before calling this.
+/// If the request has a *higher* generation, the caller must durably adopt it before calling this.
 ///
 /// # Errors
 /// The refusal to send back.
@@ -153,7 +155,8 @@ pub fn admit(
 fn admit_ballot(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal> {
     admit(slot, guard, claim.epoch, claim.generation)?;
     let latest = Timestamp::from_ms(guard.now_ms).plus_ms(guard.max_skew_ms);
-    // Ballots from `Ballot::asked_past` are exempt. They have to be far ahead, to exceed a ballot that a fast clock left behind.
+    // Refuse a ballot that is too far in the future, unless it comes from `Ballot::asked_past`. Such a ballot is ahead on
+    // purpose, to exceed one that was issued by a fast clock.
     if claim.ballot.time > latest && !claim.ballot.is_asked() {
         return Err(refusal(slot, guard, Reason::ClockAhead));
     }
@@ -182,7 +185,8 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Refuses an Accept until this replica's own clock reaches `not_before_ms`, the expiry of an object lock that the value ends.
+/// Refuses an Accept until this replica's own clock reaches `not_before_ms`. This is for writes that are allowed only once an
+/// object lock has expired at that time.
 ///
 /// This applies to every Accept, even one that rewrites an existing value. Otherwise a value that a minority accepted too early
 /// would become chosen when the next proposer rewrites it.

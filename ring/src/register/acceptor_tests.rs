@@ -10,7 +10,8 @@ fn ballot(ms: u64) -> Ballot {
     }
 }
 
-/// Promised 1,200, accepted 1,100 (on its way to disk), durable 1,000; floor 300, horizon 500, bound 200.
+/// Returns a replica's state for the tests. It has promised ballot 1,200, is writing 1,100 to disk, and has 1,000 on disk. Its
+/// `Guard` has `floor` 300, `horizon` 500 and `bound` 200.
 fn held() -> (Slot, Guard) {
     let slot = Slot {
         promised: ballot(1_200),
@@ -73,8 +74,8 @@ fn an_accept_passes_at_the_promise_or_above_it() {
     assert_eq!(check(900), Err(Reason::Promised));
 }
 
-/// docs/internals/design/register.md: only an Accept equal to the durable accepted ballot is acknowledged
-/// again after a restart.
+/// After a restart, a replica refuses all ballots up to `guard.horizon` and `guard.floor`. The only exception is a repeat of the
+/// Accept that it already has on disk (docs/internals/design/register.md).
 #[test]
 fn the_durable_accept_is_acknowledged_again_below_horizon_and_floor() {
     let (_, mut guard) = held();
@@ -198,11 +199,12 @@ fn an_operation_born_before_the_bound_writes_nothing_new() {
         Some(Reason::Bound)
     );
     assert_eq!(prepare(&slot, &guard, &born(200)), Ok(()));
-    // Requests that only rewrite or repair a value carry no birth time, so the bound does not apply.
+    // A request that only rewrites or repairs a value has no start time (`born`), so it is never refused as too old.
     assert_eq!(prepare(&slot, &guard, &claim(1_300)), Ok(()));
 }
 
-/// Ballot zero is the empty register: it is never proposed, and must not count as accepted before.
+/// Ballot zero stands for an empty register, and is never proposed. A request with it must be refused, and not mistaken for a
+/// repeat of an accepted one.
 #[test]
 fn ballot_zero_is_never_taken() {
     let (_, mut guard) = held();
@@ -239,7 +241,7 @@ fn a_refusal_carries_all_that_must_be_moved_past() {
 }
 
 proptest::proptest! {
-    /// A refusal tells the proposer enough: a ballot above `past` and `floor` is promised, unless it is too far ahead of the
+    /// A retry whose ballot exceeds the refusal's `past` and `floor` must be promised, unless that ballot is too far ahead of the
     /// clock.
     #[test]
     fn whoever_moves_past_a_refusal_is_promised(

@@ -1,37 +1,43 @@
-//! The birth bound: a time such that replicas refuse operations that began before it. It keeps an unfinished write from ever
-//! taking effect, so that its chunks can be deleted (docs/internals/design/garbage.md).
+//! The birth bound: a cut-off time. Replicas refuse operations that began before it. This ensures that an abandoned write can
+//! never take effect, so that its chunks can be deleted (docs/internals/design/garbage.md).
 //!
-//! An identity write on the key carries a bound in its Prepare. An acceptor durably adopts the bound before it promises, and from
-//! then on refuses every Prepare for a new value whose operation was born before the bound. Once the write is chosen, an
-//! operation that was born before the bound and is not named by the written value can never be chosen. Consider any Accept of
-//! that operation:
+//! To set a bound, the garbage collector rewrites the key's current value unchanged, and sends the bound in the Prepare. Each
+//! acceptor stores the bound durably before it promises. From then on, it refuses every Prepare for a new value whose operation
+//! began before the bound.
 //!
-//! - if the write's promises reported it, the write carried it forward, so it is named;
-//! - if it is below the write's ballot and they did not report it, the acceptors that promised refuse it;
-//! - if it is above the write's ballot, it needs promises from a majority, and one of those acceptors adopts the bound, either
-//!   before or after that promise. If before, it refuses. If after, it had already promised above the write's ballot, and could
-//!   not have promised the write.
+//! Once the rewrite is chosen, such an old operation is either part of the rewritten value, or can never be chosen. To see why,
+//! consider any Accept of the old operation:
 //!
-//! A read instead of the write would not stop delayed Accepts. Checking the bound only on Accepts would let through a Prepare
-//! whose Accept reaches a minority, and the next identity round, which is exempt, would make that value chosen.
+//! - if the promises reported it as the current value, the rewrite kept it, so the value refers to the operation;
+//! - if they did not, and its ballot is below the rewrite's, the acceptors that promised the rewrite refuse it;
+//! - if its ballot is above the rewrite's, it needs promises from a majority, which includes an acceptor that promised the
+//!   rewrite. That acceptor must have promised the lower ballot first. So it already had the bound, and refused the old
+//!   operation.
+//!
+//! Two simpler designs would fail. Reading the key instead of rewriting it would not stop delayed Accepts. Checking the bound
+//! only on Accepts would let the old operation reach a minority that lacks the bound. Rewrites are exempt from the bound, so the
+//! next one would then make that value chosen.
 
 use crate::hlc::Timestamp;
 
-/// Whether an acceptor may adopt a bound. It must be no later than the acceptor's clock minus the configured age; otherwise a
-/// fast clock would block live operations.
+/// Whether a replica may start to refuse all operations that began before `bound`. The bound must be at least `age_ms` in the
+/// past by the replica's own clock. Otherwise a sender with a fast clock could block operations that are still running.
 #[must_use]
 pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
     bound.0 <= Timestamp::from_ms(now_ms.saturating_sub(age_ms)).0
 }
 
-/// Returns the birth bound to send to the acceptors. It is early enough that those whose clocks lag by `skew_ms` still adopt it.
+/// Returns the cut-off time to send to replicas, so that they refuse operations that began before it. It lies `age_ms + skew_ms`
+/// in the past, so that even a replica whose clock lags by `skew_ms` finds it old enough.
 #[must_use]
 pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
     Timestamp::from_ms(now_ms.saturating_sub(age_ms).saturating_sub(skew_ms))
 }
 
-/// Whether an operation that began at `born` can never take effect. The caller must first have rewritten the key's value with
-/// `bound` in the Prepare, and seen it chosen. `is_named` says whether that value refers to the operation.
+/// Whether an operation that began at `born` has not taken effect and never can.
+///
+/// The caller must first have rewritten the key's value successfully with `bound` in the Prepare, which makes a majority refuse
+/// operations older than `bound`. `is_named` says whether the rewritten value refers to the operation.
 #[must_use]
 pub const fn is_dead(born: Timestamp, bound: Timestamp, is_named: bool) -> bool {
     born.0 < bound.0 && !is_named

@@ -1,13 +1,14 @@
-//! When a tombstone may be dropped (docs/internals/design/garbage.md).
+//! Decides when a tombstone, the marker of a deleted key, may be dropped (docs/internals/design/garbage.md).
 //!
-//! There are three steps. First, in one epoch and not in `Joint`, every member durably holds the tombstone at the same ballot
-//! with nothing queued. Then a floor at or above that ballot becomes durable on all members. Finally the tombstone is dropped, at
-//! exactly that ballot. Each condition rules out a race:
+//! There are three steps. First, every member of the partition confirms that it durably holds the tombstone at the same ballot,
+//! with no write queued. Then all members durably raise their *floor*, the ballot up to which they refuse all writes, to at least
+//! that ballot. Finally they drop the tombstone, if the key still has exactly that ballot. The members must answer in the same
+//! epoch (membership version), and the partition must not be moving. Each condition rules out a race:
 //!
-//! - *every member*: a member that missed the delete holds an older value, and a majority that has dropped the tombstone
-//!   could not tell it from a newer one;
+//! - *every member*: a member that missed the delete holds an older value, and a majority that has dropped the tombstone would
+//!   mistake that value for a new write;
 //! - *nothing queued*: a write on its way to disk is newer, and supersedes the tombstone;
-//! - *one epoch, not `Joint`*: a member that joined meanwhile may have copied something older;
+//! - *one epoch, not moving*: a member that joined meanwhile may have copied something older;
 //! - *the floor*: a delayed Accept or replay of an older value would find an empty register after the drop, and be accepted;
 //!   below the floor it is always refused;
 //! - *exactly that ballot*: a value written between the check and the drop survives.
@@ -21,32 +22,36 @@ use serde::{Deserialize, Serialize};
 /// What a member durably holds, compared with the tombstone that it was asked about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Holding {
-    /// The member holds exactly the tombstone's ballot, and no write to the row is on its way to disk.
+    /// The member holds exactly the tombstone's ballot, and no write to the key is on its way to disk.
     Same,
-    /// The member holds a newer ballot, or has a write to the row queued.
+    /// The member holds a newer ballot, or has a write to the key queued.
     Newer,
-    /// The member holds an older ballot or no row, so it missed the delete.
+    /// The member holds an older ballot or nothing for the key, so it missed the delete.
     Older,
 }
 
-/// The conclusion from the members' answers.
+/// Whether tombstones may be dropped, given what the partition's members hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<K> {
-    /// Nothing can be dropped: a member has not answered, the partition is moving, or every row was written again.
+    /// Nothing can be dropped: a member has not answered, the partition is moving, or every key has been written since its
+    /// deletion.
     No,
-    /// A member missed some of the deletes, so send them to it first. Once the floor is raised, the member would refuse their
-    /// ballots, and each repair would need a full Prepare and Accept.
+    /// A member missed some of the deletes, so send it those tombstones first. Dropping tombstones makes members refuse all
+    /// ballots up to theirs. After that, the missed ones could not simply be resent, and each would need a full Prepare and
+    /// Accept.
     Behind,
-    /// Raise this floor on all members, then drop these rows.
+    /// The tombstones in `rows` may be dropped. First make all members refuse ballots up to `floor`, so that a delayed write
+    /// cannot bring a deleted key back.
     Collect {
         /// The highest ballot in `rows`.
         floor: Ballot,
-        /// Rows and their ballots.
+        /// The keys whose tombstones may be dropped, each with its tombstone's ballot.
         rows: Vec<(K, Ballot)>,
     },
 }
 
-/// Evaluates the members' answers about a list of rows. Each member answers in the order of `rows`.
+/// Decides which of the tombstones in `rows` may be dropped. `answers` says what each member holds for those keys, in the order
+/// of `rows`.
 #[must_use]
 pub fn judge<K: Clone>(
     rule: &QuorumRule,
@@ -136,7 +141,7 @@ mod tests {
         let all = judged(&[(1, &[Same, Same]), (2, &[Same, Same]), (3, &[Same, Same])]);
         let rows = vec![('a', at(5)), ('b', at(7))];
         assert_eq!(all, Verdict::Collect { floor: at(7), rows });
-        // A row that was written again stays, and the floor need not reach it.
+        // A key that has been written since its deletion is not dropped, so its ballot does not count towards `floor`.
         let some = judged(&[(1, &[Same, Newer]), (2, &[Same, Same]), (3, &[Same, Same])]);
         let rows = vec![('a', at(5))];
         assert_eq!(some, Verdict::Collect { floor: at(5), rows });

@@ -1,4 +1,5 @@
-//! The promise horizon (docs/internals/design/register.md): a Prepare needs no fsync, yet a restart forgets no promise.
+//! The promise horizon, which lets a replica keep its Paxos promises across a restart without an fsync for each one
+//! (docs/internals/design/register.md).
 //!
 //! A disk durably records "may have promised up to T" in advance and promises nothing above T. After a restart it refuses
 //! everything at or below the recorded T.
@@ -8,17 +9,20 @@ use crate::hlc::Timestamp;
 /// One disk's promise horizon: a time, recorded on the disk in advance, beyond which it has promised no ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Horizon {
-    /// The horizon that was on disk at startup. Ballots at or below it are refused.
+    /// The value of `recorded` at startup. Ballots up to this time are refused, because the restart may have forgotten promises
+    /// up to it.
     restart: Timestamp,
-    /// The horizon that is on disk now. No ballot above it may be promised.
+    /// The time limit for promises that is stored on disk now. No ballot with a later time may be promised.
     recorded: Timestamp,
 }
 
 impl Horizon {
-    /// How far ahead of a promise the horizon is recorded, in milliseconds.
+    /// How far beyond a requested ballot the limit for promises is set, in milliseconds, so that the next ballots need no disk
+    /// write.
     pub const AHEAD_MS: u64 = 1_000;
 
-    /// The horizon at startup, given the `recorded` value found on disk ([`Timestamp::ZERO`] on a new disk).
+    /// Creates the state at startup. `recorded` is the time limit for promises that was found on disk, or [`Timestamp::ZERO`] on
+    /// a new disk.
     #[must_use]
     pub fn after_start(recorded: Timestamp) -> Self {
         Self {
@@ -33,27 +37,27 @@ impl Horizon {
         self.restart
     }
 
-    /// Returns the horizon that is on disk. No ballot above it has been promised.
+    /// Returns the time limit for promises that is stored on disk. No ballot with a later time has been promised.
     #[must_use]
     pub fn recorded(&self) -> Timestamp {
         self.recorded
     }
 
-    /// Whether a ballot with this time can be promised without first writing a later horizon to disk.
+    /// Whether a ballot with this time can be promised without first writing a later time limit to disk.
     #[must_use]
     pub fn covers(&self, time: Timestamp) -> bool {
         time <= self.recorded
     }
 
-    /// Returns the horizon to record so that a ballot at `wanted`, and those shortly after it, can be promised. It is never lower
-    /// than the one on disk. It does not depend on the local clock, so a wrong clock cannot push it into the future.
+    /// Returns the time limit to store on disk so that a ballot at `wanted`, and those shortly after it, can be promised. It is
+    /// never lower than the one on disk. It does not depend on the local clock, so a wrong clock cannot push it into the future.
     #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
 
-    /// Whether `time` is within half of [`Horizon::AHEAD_MS`] of the recorded horizon, so that a busy disk should record a later
-    /// one now.
+    /// Whether a ballot at `time` is close to the stored limit for promises, so that a later limit should be written before
+    /// requests have to wait for it. Close means within half of [`Horizon::AHEAD_MS`].
     #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)
@@ -64,8 +68,8 @@ impl Horizon {
         self.recorded = self.recorded.max(recorded);
     }
 
-    /// Returns the milliseconds until a ballot can exceed the horizon found at startup without being more than `max_skew_ms`
-    /// ahead of the clock. Returns 0 if it already can.
+    /// Returns how many milliseconds a restarted disk must wait until it can promise ballots, or 0 if it already can. A ballot
+    /// must be later than `self.restart`, but at most `max_skew_ms` ahead of the clock, and at first no ballot may satisfy both.
     #[must_use]
     pub fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
         self.restart
@@ -99,14 +103,14 @@ mod tests {
     fn what_was_recorded_before_a_restart_is_refused_and_not_granted_again() {
         let horizon = Horizon::after_start(at(11_000));
         assert_eq!(horizon.refused_up_to(), at(11_000));
-        // Any ballot that is high enough not to be refused needs a new horizon on disk first.
+        // Even the lowest ballot that is not refused cannot be promised until a later limit is stored on disk.
         assert!(!horizon.covers(at(11_000).next()));
     }
 
     #[test]
     fn the_record_is_never_lower_and_covers_what_is_wanted() {
         let horizon = Horizon::after_start(at(11_000));
-        // A proposer whose clock is behind.
+        // A ballot from a slow clock does not lower the stored limit.
         assert_eq!(horizon.next(at(5_000)), at(11_000));
         assert_eq!(horizon.next(at(13_000)), at(14_000));
         let mut later = horizon;

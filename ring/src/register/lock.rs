@@ -1,8 +1,8 @@
 //! Object lock: which versions may be removed, and how a retention may change (docs/internals/design/versions.md).
 //!
-//! Like any condition, a lock is checked against the value that the promises report. The current time, however, is not part of
-//! any value. So a change that is allowed because a retention has expired carries the expiry time, and each acceptor waits for
-//! that time by its own clock ([`super::acceptor::await_time`]).
+//! A write checks the lock against the key's current value, like any other precondition. But expiry also depends on the time, and
+//! the writer's clock may be wrong. So a write that relies on an expired retention carries the expiry time, and each replica
+//! refuses it until its own clock has reached that time ([`super::acceptor::await_time`]).
 
 use crate::id::Generation;
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ pub enum Held {
     Hold,
     /// The version's retention has not expired.
     Retention(Mode),
-    /// The snapshot with this generation holds the version.
+    /// A snapshot of the bucket needs the version. The field identifies that snapshot.
     Snapshot(Generation),
 }
 
@@ -55,7 +55,8 @@ impl Lock {
         }
     }
 
-    /// Checks that the version may be removed. Returns the time that each acceptor must wait for, or 0 for none.
+    /// Checks that the object version may be removed. Returns the time at which its retention expired, or 0 if it has none. Each
+    /// replica must confirm by its own clock that this time has passed.
     ///
     /// # Errors
     /// The legal hold or retention that protects the version.
@@ -66,8 +67,9 @@ impl Lock {
         self.retention.map_or(Ok(0), |held| held.end(now_ms))
     }
 
-    /// Checks that `next` may replace the version's retention. `may_bypass` is set if the requester may end governance early.
-    /// Returns a time as [`Lock::removal`] does.
+    /// Checks that `next` may replace the version's retention. `may_bypass` is set if the requester may end governance early. If
+    /// the change is allowed only because the retention has expired, returns the expiry time for replicas to confirm, as
+    /// [`Lock::removal`] does. Otherwise returns 0.
     ///
     /// # Errors
     /// The current retention, if it forbids the change.
@@ -121,7 +123,7 @@ mod tests {
         for mode in [Mode::Governance, Mode::Compliance] {
             let mut lock = locked(mode);
             assert_eq!(lock.removal(END - 1), Err(Held::Retention(mode)));
-            // Each acceptor of the removal must wait for the end of the retention too.
+            // The removal is allowed, and returns the expiry time for each replica to check against its own clock.
             assert_eq!(lock.removal(END), Ok(END));
             lock.legal_hold = Some(true);
             assert_eq!(lock.removal(u64::MAX), Err(Held::Hold));
@@ -147,7 +149,8 @@ mod tests {
             let lock = locked(held);
             assert_eq!(lock.change(next, END - 1, true).is_ok(), with_right);
             assert_eq!(lock.change(next, END - 1, false).is_ok(), without);
-            // After the expiry, every change is allowed. If it was forbidden before, acceptors must wait for the expiry too.
+            // After the expiry, every change is allowed. A change that relies on the expiry returns that time, for replicas to
+            // check against their own clocks.
             let waits = if without { 0 } else { END };
             assert_eq!(lock.change(next, END, false), Ok(waits));
         }

@@ -9,7 +9,7 @@
 //! - [`collect`]: when a tombstone may be dropped;
 //! - [`bound`]: when the chunks of an operation that never took effect may be deleted;
 //! - [`versions`]: what a key's register records about its versions;
-//! - [`overrides`]: changes to older versions that their rows may not show yet;
+//! - [`overrides`]: changes to older versions that are decided, but perhaps not yet written to those versions' own rows;
 //! - [`stamp`]: which snapshots show a version.
 
 pub mod acceptor;

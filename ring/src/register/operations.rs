@@ -1,5 +1,5 @@
-//! The operations that a value includes (docs/internals/design/register.md), kept to recognise a retry and to prove that an
-//! operation was not applied.
+//! The list of recent operations that is stored with each key's value (docs/internals/design/register.md). It lets a retry find
+//! out whether an earlier attempt was applied.
 
 use crate::ballot::Ballot;
 use alloc::vec::Vec;
@@ -14,11 +14,12 @@ pub struct OperationRecord {
     pub invocation: Option<[u8; 16]>,
     /// The ballot of the proposal that applied the operation.
     pub ballot: Ballot,
-    /// The answer given to the client, kept for retries. Opaque to this module.
+    /// The response that the client got, kept so that a retry gets the same one. Opaque to this module.
     pub answer: Vec<u8>,
 }
 
-/// The last few operations of a value, oldest first, and the ballot of the newest that was trimmed.
+/// The last few operations that were applied to a key, oldest first. `since` is the ballot of the newest operation that has been
+/// dropped from the list.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RecentOperations {
     recent: Vec<OperationRecord>,
@@ -29,8 +30,8 @@ impl RecentOperations {
     /// How many operations a value remembers.
     pub const KEPT: usize = 8;
 
-    /// Returns the history for a value that is created in an empty register. Operations at or below `floor`
-    /// ([`super::proposer::View::floor`]) count as forgotten, because their row may have been dropped.
+    /// Returns an empty history, for a key that has no stored value. The key may have been written, deleted and purged at ballots
+    /// up to `floor` ([`super::proposer::View::floor`]), so operations up to that ballot count as forgotten.
     #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {
@@ -64,8 +65,8 @@ impl RecentOperations {
             .find(|record| record.invocation == Some(invocation))
     }
 
-    /// Returns the ballot of the newest operation that this list has forgotten. An operation that is missing from the list was
-    /// certainly not applied if its first Accept had a higher ballot.
+    /// Returns the ballot of the newest operation that this list has forgotten. The list is complete above that ballot. So if an
+    /// operation was first sent with a higher ballot and is not listed, it was not applied.
     #[must_use]
     pub fn since(&self) -> Ballot {
         self.since

@@ -1,23 +1,23 @@
-//! Changes to older versions that the key's register has chosen, but that their rows may not show yet
-//! (docs/internals/design/versions.md).
+//! Pending changes to an object's older versions (docs/internals/design/versions.md).
 //!
-//! Each older version is stored in its own row, but two proposers could write that row without seeing each other. So a change is
-//! first recorded in the key's value, as an entry that overrides the row. A later proposal that has seen the entry chosen copies
-//! it to the row, and only then drops the entry.
+//! Each older version is stored in a row of its own, apart from the key's value. If writers changed that row directly, two of
+//! them could miss each other's change. So a change is first recorded in the key's value, as an *override* that takes precedence
+//! over the row. Once a later write has seen the override chosen, it applies the override to the row, and only then drops it.
 
 use super::versions::Versions;
 use crate::ballot::Ballot;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// What happened to an older version. `T` describes an object.
+/// A pending change to an older version of an object: it is removed, or its description is replaced by a new `T`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Override<T> {
     Removed,
     Amended(T),
 }
 
-/// The overrides of one key, at most one per version. They extend [`Versions::removed`], which holds a single removal.
+/// The changes to a key's older versions that are decided, but may not have been written to those versions' own rows yet. There
+/// is at most one per version. They supplement [`Versions::removed`], which can hold only a single removal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Overrides<T>(Vec<(Ballot, Override<T>)>);
 
@@ -34,19 +34,20 @@ impl<T> Overrides<T> {
         self.0.push((id, Override::Removed));
     }
 
-    /// Records that `object` replaces the one in the version's row.
+    /// Records that version `id` is now described by `object`, whatever its stored row says.
     pub fn amend(&mut self, id: Ballot, object: T) {
         self.forget(id);
         self.0.push((id, Override::Amended(object)));
     }
 
-    /// Drops the override of a version. The caller must update the version's own row before it proposes the value without the
-    /// override.
+    /// Drops the pending change to version `id`. The caller must write that change to the version's own row before it stores this
+    /// list, or the change is lost.
     pub fn forget(&mut self, id: Ballot) {
         self.0.retain(|(other, _)| *other != id);
     }
 
-    /// Drops the amendments of versions that were removed or have become the newest.
+    /// Drops the pending amendment of each version for which `keeps_row` is false, because that version was removed or has become
+    /// the newest. Pending removals stay.
     pub fn prune(&mut self, keeps_row: impl Fn(Ballot) -> bool) {
         self.0
             .retain(|(id, entry)| matches!(entry, Override::Removed) || keeps_row(*id));
@@ -58,7 +59,7 @@ impl<T> Overrides<T> {
         versions.counts_row(id) && self.removed().all(|removed| removed != id)
     }
 
-    /// The object that replaces the one in a version's row.
+    /// Returns the amended object of version `id`, if any. Readers must use it instead of the version's stored row.
     #[must_use]
     pub fn amendment(&self, id: Ballot) -> Option<&T> {
         self.amended()

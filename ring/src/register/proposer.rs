@@ -1,11 +1,11 @@
 //! The proposer: the rounds of one operation on one register, over all its attempts (docs/internals/design/register.md).
 //!
-//! A driver sends what [`Step`] says and feeds the replies back. The values stay with the driver. This state machine knows only
-//! ballots and counts, and it alone decides what the client may be told.
+//! The caller, or *driver*, sends the messages that each [`Step`] asks for, and passes in the replies. The driver also keeps the
+//! values. This state machine tracks only ballots and votes, and decides what the client may be told.
 //!
-//! A definite answer must rest on a chosen value, not just on one that a Prepare reported. Once the operation has sent an Accept
-//! of its own value, it may answer "no" only after rewriting the current value at a higher ballot, so that its earlier Accept can
-//! never take effect.
+//! A definite response must be based on a *chosen* value, one that a majority has accepted. A value that a promise merely
+//! reported is not enough. Also, once an operation has sent its own value in an Accept, that value could take effect later. So
+//! before it reports a refusal, the operation must rewrite the current value at a higher ballot.
 
 use crate::ballot::Ballot;
 use crate::invariant;
@@ -13,18 +13,18 @@ use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
 use crate::register::acceptor::{Reason, Refusal};
 use alloc::vec::Vec;
 
-/// A promise, and what the promising replica durably holds.
+/// A replica's positive reply to a Prepare. It describes the value that the replica durably holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Promise<S> {
     /// The ballot that the replica has durably accepted; zero for the empty register.
     pub accepted: Ballot,
-    /// The value's state at that ballot; `None` for the empty register.
+    /// The state of the value at the ballot `accepted`, or `None` if the register is empty. The proposer does not interpret it.
     pub state: Option<S>,
     /// The replica's floor: it refuses all ballots at or below this one.
     pub floor: Ballot,
 }
 
-/// What the driver does next.
+/// What the caller of the proposer must do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Wait for more replies.
@@ -35,8 +35,8 @@ pub enum Step {
     SendAccept(Value),
     /// The operation is finished; return this outcome.
     Done(Outcome),
-    /// This attempt has failed: back off, then [`Proposer::start`] with a ballot above `past`, in a newer epoch or generation if
-    /// `why` calls for one.
+    /// This attempt has failed. Back off, and then call [`Proposer::start`] with a ballot above `past`. If `why` shows that the
+    /// layout or the bucket's settings are outdated, refresh them first.
     Retry {
         /// The next ballot must exceed this for a majority to accept it.
         past: Ballot,
@@ -50,8 +50,8 @@ pub enum Step {
 pub enum Value {
     /// The operation's own new value.
     New,
-    /// The highest value among the promises, unchanged and including its body: an identity write. For an empty register this is a
-    /// tombstone.
+    /// The register's current value (the one with the highest ballot among the promises), rewritten unchanged with its body. This
+    /// is called an identity write. If the register is empty, a tombstone is written.
     Same,
 }
 
@@ -60,14 +60,14 @@ pub enum Value {
 pub enum Decision {
     /// Write a new value.
     Write,
-    /// The value already includes this operation.
+    /// An earlier attempt of this operation has already been applied to the value.
     AlreadyDone,
-    /// A condition fails (412, 404), or there is nothing to do.
+    /// A precondition fails (HTTP 412 or 404), or there is nothing to do.
     Refuse,
-    /// Make sure the value is chosen, unchanged: run an identity round unless it is known to be chosen.
+    /// Make sure that a majority holds the current value. Rewrite it unchanged, unless the promises already show that.
     Settle,
-    /// Rewrite the value at this ballot, whether or not it is chosen. This identity round also repairs replicas that a replay of
-    /// the original Accept can no longer reach (docs/internals/design/repair.md).
+    /// Rewrite the current value unchanged at this attempt's ballot, even if a majority already holds it. This repairs replicas
+    /// that missed the value and now refuse its original ballot as too low (docs/internals/design/repair.md).
     Rewrite,
 }
 
@@ -76,11 +76,11 @@ pub enum Decision {
 pub enum Outcome {
     /// The new value is chosen at this ballot.
     Written(Ballot),
-    /// The register holds the result of an earlier attempt, and it is chosen.
+    /// An earlier attempt of this operation took effect, and a majority holds the result.
     AlreadyDone,
-    /// The refusal is definite.
+    /// The operation was refused, and none of its attempts can take effect later.
     Refused,
-    /// The view's value is chosen at this ballot (the attempt's own, if the value had to be rewritten).
+    /// A majority holds the existing value at this ballot. If the value had to be rewritten, this is the attempt's own ballot.
     Settled(Ballot),
     /// An Accept was sent and may or may not have been applied: answer 503.
     Unknown,
@@ -91,15 +91,17 @@ pub enum Outcome {
 pub struct View<'a, S> {
     /// The highest accepted ballot; zero for the empty register.
     pub accepted: Ballot,
-    /// The value's state at that ballot, or `None` for the empty register.
+    /// The state of the value at the ballot `accepted`, or `None` if the register is empty. The proposer does not interpret it.
     pub state: Option<&'a S>,
     /// A replica that holds the value, body included.
     pub holder: Option<Replica>,
-    /// Whether a majority durably holds exactly that ballot, so that it is known to be chosen.
+    /// Whether a majority durably holds exactly the ballot `accepted`, so that it is known to be chosen.
     pub is_settled: bool,
-    /// No tombstone above this ballot has been dropped. This is the lowest floor among the promises, because all members raise
-    /// their floors before a drop. A single member's higher floor may just be the result of a move
-    /// (docs/internals/design/moves.md).
+    /// The highest ballot at which a tombstone of this key may have been dropped.
+    ///
+    /// Before a tombstone is dropped, all members raise their floor (the ballot up to which they refuse writes) to cover it. So
+    /// the lowest floor among the promises is a safe limit. A higher floor on one member may just be the result of a partition
+    /// move (docs/internals/design/moves.md).
     pub floor: Ballot,
 }
 
@@ -121,11 +123,13 @@ pub struct Proposer<S> {
     tally: Tally,
     promises: Vec<(Replica, Promise<S>)>,
     refusal: Option<Refusal>,
-    /// For each member that replied, the ballot that the next attempt must exceed: the current one if it said yes.
+    /// For each member that replied, the ballot that the next attempt must exceed to satisfy it. For a member that promised, this
+    /// is the current attempt's ballot.
     pasts: Vec<(Replica, Ballot)>,
-    /// This attempt ignores values at or above this ballot: none of them was ever chosen.
+    /// The ballot of the value that `pass_over` last skipped. This attempt ignores values at or above it, because no majority
+    /// accepted any of them.
     passed_over: Option<Ballot>,
-    /// The ballot of the first Accept of the operation's own value that was sent, in any attempt.
+    /// The ballot at which the operation first sent its own value in an Accept, or `None` if no attempt has done so.
     first_accept: Option<Ballot>,
 }
 
@@ -148,7 +152,8 @@ impl<S> Proposer<S> {
 
     /// Begins an attempt at a fresh ballot: send a Prepare to every member. Replies to earlier attempts must no longer be fed in.
     pub fn start(&mut self, ballot: Ballot) {
-        // Ballots may fall with a corrected clock, but only until the operation has sent its own value.
+        // A retry may use a lower ballot if a fast clock was corrected, but not after the operation has sent its own value in an
+        // Accept.
         invariant!(
             self.first_accept.is_none() || ballot >= self.ballot,
             "after an Accept, the ballot fell from {:?} to {ballot:?}",
@@ -164,8 +169,8 @@ impl<S> Proposer<S> {
         self.passed_over = None;
     }
 
-    /// Like [`Proposer::start`], with the partition's current members. After their epoch changes, the attempt must start over
-    /// with a Prepare: an old Accept is never just resent with the new epoch.
+    /// Like [`Proposer::start`], but first replaces the partition's members with those of `rule`. After a change of membership,
+    /// an operation must start over with a Prepare, and never just resend its Accept.
     pub fn start_in(&mut self, rule: QuorumRule, ballot: Ballot) {
         self.rule = rule;
         self.start(ballot);
@@ -246,7 +251,8 @@ impl<S> Proposer<S> {
                 .iter()
                 .any(|(from, promise)| *from == replica && promise.accepted == highest.accepted)
         };
-        // Ignore the floors of promises that `pass_over` skipped. Such a replica may have promised before it raised its floor.
+        // Take the lowest floor (the ballot up to which tombstones may have been dropped), but ignore replicas whose value
+        // `pass_over` skipped. Such a replica may have replied before a drop, so its floor may be too low.
         let floor = self.counted().map(|(_, promise)| promise.floor).min()?;
         Some(View {
             accepted: highest.accepted,
@@ -257,7 +263,7 @@ impl<S> Proposer<S> {
         })
     }
 
-    /// The replicas whose promises reported the view's ballot, and which therefore have its body.
+    /// Returns the replicas that reported the current value (the one that `view` shows), and so can supply its body.
     #[must_use]
     pub fn holders(&self) -> Vec<Replica> {
         let highest = self.counted().map(|(_, promise)| promise.accepted);
@@ -282,13 +288,15 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Tries to skip the view's value, and returns whether it did. Call this if the value cannot be rewritten because its body is
-    /// unavailable. `full` is the number of replicas that the partition should have.
+    /// Tries to skip the newest value that the promises reported, and returns whether it did. Call this if the value cannot be
+    /// rewritten because its body is unavailable. `full` is the number of replicas that the partition should have.
     ///
     /// The value is skipped only if the promises prove that no majority has accepted it. No majority ever will, because those
-    /// replicas have now promised a higher ballot. The view then shows the next lower value: call [`Proposer::decide`] again.
+    /// replicas have now promised a higher ballot. `view` then shows the value with the next lower ballot: call
+    /// [`Proposer::decide`] again.
     ///
-    /// This hides no chosen value. A replica that accepted a ballot between the two views would still report it, or a higher one.
+    /// No chosen value can lie between the skipped value and the next lower one. A replica that had accepted such a value would
+    /// have reported its ballot, or a higher one.
     pub fn pass_over(&mut self, full: usize) -> bool {
         let highest = self.counted().map(|(_, promise)| promise.accepted).max();
         let Some(highest) = highest.filter(|highest| !highest.is_zero()) else {
@@ -298,7 +306,8 @@ impl<S> Proposer<S> {
         let is_without = |replica: Replica| {
             let mut promises = self.promises.iter();
             promises.any(|(from, promise)| {
-                // A replica whose floor is at or above the value may have held the value and dropped it since.
+                // Check the floor too. Replicas may drop tombstones up to their floor, so one whose floor has reached `highest`
+                // may have held the value and no longer show it.
                 *from == replica && promise.accepted.max(promise.floor) < highest
             })
         };
@@ -313,8 +322,9 @@ impl<S> Proposer<S> {
         true
     }
 
-    /// Applies the operation's decision about the view. `since` is how far back the history of the view's value goes
-    /// ([`super::operations::RecentOperations::since`]; for an empty register, the view's floor).
+    /// Takes the caller's decision about the current value, and returns the next step. `since` is the ballot up to which that
+    /// value has forgotten which operations were applied ([`super::operations::RecentOperations::since`]). For an empty register,
+    /// pass `View::floor`.
     pub fn decide(&mut self, decision: Decision, since: Ballot) -> Step {
         let Some(view) = self.view() else {
             return Step::Wait;
@@ -328,7 +338,8 @@ impl<S> Proposer<S> {
         );
 
         if let Some(first) = self.first_accept {
-            // The value's history may have forgotten our earlier Accept. If so, we cannot tell whether it was applied.
+            // A value lists only its most recent operations. If that list does not reach back to our first Accept, we cannot tell
+            // whether our operation was applied.
             if decision != Decision::AlreadyDone && since >= first {
                 return self.done(Outcome::Unknown);
             }
@@ -355,7 +366,8 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Abandons the attempt before its Accept, if the driver could not build the value (a body is unavailable).
+    /// Abandons the attempt, and returns the step that asks for a retry. Call this if the value for the Accept cannot be built,
+    /// for example because its body is unavailable.
     pub fn abandon(&mut self) -> Step {
         self.phase = Phase::Idle;
         Step::Retry {
@@ -379,7 +391,8 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Returns what may be reported once the deadline has passed. `Err` means that nothing was or will be applied.
+    /// Ends the operation after its deadline has passed. Returns `Outcome::Unknown` if its value was sent and may take effect.
+    /// Otherwise returns `Err` with the refusal, if any: nothing was or will be applied.
     pub fn give_up(&mut self) -> Result<Outcome, Option<Refusal>> {
         self.phase = Phase::Done;
         match self.first_accept {
@@ -388,7 +401,8 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Returns the members that have not acknowledged the Accept so far. They need hints, which deliver the write later.
+    /// Returns the members that have not acknowledged the Accept so far. The caller notes them (as hints), so that the write is
+    /// delivered to them later.
     #[must_use]
     pub fn missing(&self) -> Vec<Replica> {
         self.rule
@@ -450,8 +464,8 @@ impl<S> Proposer<S> {
         asked.unwrap_or(self.ballot).max(self.ballot)
     }
 
-    /// Abandons the attempt because replicas refused an extra row that the new value depends on, such as an older version's row.
-    /// The next ballot exceeds what a majority requires for both the key and that row.
+    /// Abandons the attempt because replicas refused a write that must precede the Accept, such as saving the previous object
+    /// version in its own row. Both writes use the same ballot, so the next one must also satisfy `refusals`.
     pub fn refuse_row(&mut self, refusals: Vec<(Replica, Refusal)>) -> Step {
         for (from, refusal) in refusals {
             self.note(from, refusal);
@@ -489,8 +503,9 @@ impl<S> Proposer<S> {
 
     /// Whether an attempt whose ballot was too low should wait for more answers, to learn which ballot a majority requires.
     ///
-    /// With one member unreachable, the first refusal already fails the attempt. But a ballot goes far ahead of the clock only if
-    /// a majority requires it (docs/internals/design/clocks.md). Without waiting, every retry would fail in the same way.
+    /// For example, if one of three members is unreachable, the first refusal already fails the attempt. But a retry uses a
+    /// ballot far ahead of the clock only if a majority is known to require it (docs/internals/design/clocks.md). Without the
+    /// third member's reply, every retry would be too low again.
     fn may_learn_more(&self) -> bool {
         let is_too_low = self.refusal.is_some_and(|why| {
             matches!(

@@ -1,4 +1,4 @@
-//! Tests of the proposer: what may be answered when (docs/internals/design/register.md), and what starts a round over.
+//! Tests which outcome the proposer reports in each situation, and when it retries (docs/internals/design/register.md).
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
@@ -172,7 +172,8 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         let step = proposer.decide(decision, ballot(1_000));
         assert_eq!(step, Step::Done(Outcome::Unknown));
-        // A history that reaches back to before the first Accept proves that the operation was not applied.
+        // If the value's list of recent operations reaches back to before our first Accept and lacks our operation, then ours was
+        // not applied.
         let mut proposer = with_own_accept([0, 0]);
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         assert!(matches!(
@@ -180,7 +181,7 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
             Step::SendAccept(_)
         ));
     }
-    // If the value includes the operation, it does not matter how far back the history reaches.
+    // If the value lists our operation as applied, it does not matter how far back that list reaches.
     let mut proposer = with_own_accept([0, 0]);
     promised(&mut proposer, 2_000, [1_900, 1_900]);
     let step = proposer.decide(Decision::AlreadyDone, ballot(1_500));
@@ -218,7 +219,8 @@ fn settling_writes_only_what_is_not_known_chosen_and_rewriting_always() {
     assert_eq!(step, Step::SendAccept(Value::Same));
 }
 
-/// A replica that waited for an fsync may show what it accepted after it promised.
+/// A replica may accept a higher ballot between promising and replying, for example while it waits for an fsync. A reply that
+/// shows such a ballot must count as a refusal.
 #[test]
 fn a_promise_that_shows_a_higher_ballot_than_its_own_is_no_promise() {
     let mut proposer = started(3);
@@ -355,7 +357,8 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
         panic!("no majority promised");
     };
     assert_eq!(past, ballot(1_500));
-    // If another replica is unreachable, the majority needs the one that is far ahead.
+    // If another replica is unreachable, a majority must include replica 1. So the retry must exceed its ballot, although that is
+    // far in the future.
     let mut proposer = started(3);
     assert_eq!(proposer.on_promise(replica(1), ahead()), Step::Wait);
     assert_eq!(proposer.on_unreachable(replica(2)), Step::Wait);
@@ -365,8 +368,8 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
     assert_eq!(past, ballot(90_000));
 }
 
-/// Tries every way in which three replicas can accept three ballots, and every majority that promises. A skipped value was never
-/// chosen, and no chosen value is newer than the one that is written instead.
+/// Tries every way in which three replicas can accept three ballots, and every majority that promises. `pass_over` must never
+/// skip a value that a majority accepted, nor fall back to a value that is older than such a one.
 #[test]
 fn only_what_was_never_chosen_is_passed_over() {
     let mut passed = 0;
@@ -415,7 +418,7 @@ fn only_what_was_never_chosen_is_passed_over() {
 #[test]
 fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
     let rules = [
-        // A recovery has left two of three members.
+        // `unsafe-recover` has removed one of three members. That member may have accepted the value, so it must not be skipped.
         (QuorumRule::stable(vec![replica(1), replica(2)]), false),
         (
             QuorumRule::joint(
@@ -424,7 +427,8 @@ fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
             ),
             true,
         ),
-        // The old members could have chosen the value before the move, whatever the new ones hold.
+        // Replicas 1 and 5, a majority of the old members, may have accepted the value before the move. So it must not be
+        // skipped, whatever the new members hold.
         (
             QuorumRule::joint(
                 vec![replica(1), replica(5), replica(2)],
@@ -463,7 +467,7 @@ fn with_a_member_down_a_doomed_attempt_still_learns_what_the_majority_asks_for()
     assert!(matches!(step, Step::Retry { .. }));
     assert_eq!(proposer.asked(), Some(ballot(900_000)));
 
-    // The proposer does not wait if no majority can answer, or if its epoch is outdated.
+    // The proposer retries without waiting for more replies if no majority can reply, or if its layout is outdated.
     let (mut proposer, _) = doomed(Reason::Horizon);
     let step = proposer.on_unreachable(replica(3));
     assert!(matches!(step, Step::Retry { .. }));
@@ -493,7 +497,8 @@ fn one_floor_below_an_accept_proves_that_no_tombstone_has_hidden_it() {
     }
 }
 
-/// Replica 1 promised while all still held a tombstone at 500. The others have dropped it since.
+/// Replica 1 replies before a tombstone at ballot 500 is dropped. The others reply afterwards, with their floors raised to 500.
+/// Once replica 1's value is skipped, the view must report their floor, which is the only trace of the tombstone.
 #[test]
 fn the_floor_of_a_promise_that_is_passed_over_does_not_count() {
     let mut proposer = started(3);

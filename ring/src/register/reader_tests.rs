@@ -1,4 +1,4 @@
-//! Tests of the reader: a table that a person can read.
+//! Tests the reader against the cases in `testdata/reading.txt`.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Which snapshots show a version, and so keep it from being removed.
+//! Decides which bucket snapshots include an object version, and so keep it from being removed.
 //!
 //! A bucket's generation is a counter, and each snapshot is identified by one value of it. The snapshot shows each key's newest
 //! version that was written under an earlier generation.
@@ -8,18 +8,22 @@ use crate::id::Generation;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The bucket's generations (values of a counter that each snapshot raises) when a version was written and when it was replaced.
-/// Either is 0 if the bucket had no snapshots then, which works because every later snapshot has a higher generation.
+/// Records when an object version was written and when it was replaced, to decide which snapshots include it.
+///
+/// Both moments are given as the bucket's generation, a counter that each snapshot raises. If the bucket had no snapshots at that
+/// moment, 0 is stored instead. That is precise enough, because every later snapshot has a higher generation anyway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The generation under which the version was written.
+    /// The bucket's generation (a counter that each snapshot raises) when the version was written.
     pub generation: Generation,
-    /// The generation under which the version was replaced. A proposal that failed can leave it too high, but never too low.
+    /// The bucket's generation (a counter that each snapshot raises) when a newer version replaced this one. A failed write can
+    /// leave it too high, but never too low.
     pub until: Generation,
-    /// The id of the first in a run of versions that ends with this one. None of them was written under an earlier generation, so
-    /// a reader that looks for an earlier generation can skip the whole run.
+    /// A shortcut for reading snapshots: the id of the oldest in a run of consecutive versions that ends with this one. None of
+    /// them was written before `generation`, so a reader of an older snapshot can skip them all.
     pub run_start: Option<Ballot>,
-    /// Whether the version is [`Hidden`]. This is stored in the key's register, not with the stamp.
+    /// Whether the version was deleted, and is kept only for snapshots. This flag is not serialised: it comes from the key's
+    /// [`Hidden`] list.
     #[serde(skip)]
     pub is_hidden: bool,
 }
@@ -29,7 +33,8 @@ pub struct Stamp {
 pub struct Hidden(Vec<(Ballot, Generation, Generation)>);
 
 impl Hidden {
-    /// Hides a version that is removed while the bucket's generation is `now`.
+    /// Records that version `id` is deleted, but kept for existing snapshots. `now` is the bucket's current generation, a counter
+    /// that each snapshot raises.
     pub fn add(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
         self.0.push((id, stamp.generation, stamp.until.min(now)));
     }
@@ -44,7 +49,7 @@ impl Hidden {
         self.0.iter().map(|it| it.0)
     }
 
-    /// The stamp of a version, if it is hidden.
+    /// Returns when version `id` was written and replaced, or `None` if it is not in this list.
     #[must_use]
     pub fn stamp(&self, id: Ballot) -> Option<Stamp> {
         let &(_, generation, until) = self.0.iter().find(|it| it.0 == id)?;
@@ -56,7 +61,8 @@ impl Hidden {
         })
     }
 
-    /// Returns the newest hidden version that `snapshot` holds. The snapshot shows no older version of the key.
+    /// Returns the newest of these deleted versions that was current when `snapshot` was taken. A reader of the snapshot need not
+    /// look at older versions.
     #[must_use]
     pub fn held_by(&self, snapshot: Generation) -> Option<Ballot> {
         let held =
@@ -72,7 +78,8 @@ impl Hidden {
 }
 
 impl Stamp {
-    /// Returns the stamp of the new version `id`. `before` is the stamp of the version that it supersedes.
+    /// Returns the stamp for a new version `id`, written while the bucket is at `generation`. `before` is the stamp of the key's
+    /// previous version.
     #[must_use]
     pub fn on_top(id: Ballot, generation: Generation, before: Self) -> Self {
         let run_start = before.run_start.filter(|_| before.generation == generation);
@@ -84,19 +91,21 @@ impl Stamp {
         }
     }
 
-    /// The stamp of a version that is replaced under this generation.
+    /// Returns this stamp, marked as replaced by a newer version when the bucket's generation was `until`.
     #[must_use]
     pub const fn replaced(self, until: Generation) -> Self {
         Self { until, ..self }
     }
 
-    /// The stamp of a version that is the newest of its key, and so belongs to every later snapshot.
+    /// Returns this stamp, marked as not replaced yet. Such a version is the newest of its key, so every later snapshot includes
+    /// it.
     #[must_use]
     pub const fn current(self) -> Self {
         self.replaced(Generation(u64::MAX))
     }
 
-    /// Returns the generation under which the version was replaced or, if it is still the newest, written.
+    /// Returns the bucket's generation when the version was replaced. For a version that has not been replaced, returns the
+    /// generation when it was written.
     #[must_use]
     pub fn last_generation(self) -> Generation {
         match self == self.current() {
@@ -117,13 +126,13 @@ impl Stamp {
         self.precedes(snapshot) && (!self.is_hidden || snapshot <= self.until)
     }
 
-    /// Whether a snapshot holds the version.
+    /// Whether `snapshot` needs this version: the version was written before the snapshot, and not replaced until after it.
     #[must_use]
     pub fn is_held_by(self, snapshot: Generation) -> bool {
         self.precedes(snapshot) && snapshot <= self.until
     }
 
-    /// The first of these snapshots that holds the version.
+    /// Returns the first of `snapshots` that needs this version, and so keeps it from being removed.
     pub fn holder(self, snapshots: impl IntoIterator<Item = Generation>) -> Option<Generation> {
         snapshots.into_iter().find(|it| self.is_held_by(*it))
     }

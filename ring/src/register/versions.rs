@@ -1,14 +1,15 @@
-//! The versions of one key: what its register records about them, and how each change affects their rows.
+//! The S3 versions of one key: how they are stored, and what each change must write.
 //!
 //! The key's register holds the newest version. Every older version has a *row*: a register of its own, at an address derived
-//! from its id. Every change that a client can see is a single proposal on the key's register; the rows follow:
+//! from its id. Every change that a client can see is a single proposal on the key's register. These rules keep the rows
+//! consistent with it:
 //!
 //! - before a proposal supersedes the newest version, that version is written to its row. The writer has seen it chosen, so a row
 //!   never holds a version that never existed;
 //! - a removal records the version's id in the register. Its row may still exist, but is ignored. Before the next change the row
 //!   becomes a tombstone; only then does the register forget the id;
-//! - rows are written at the ballot of the proposal that they belong to. So an overtaken writer, however late it arrives, finds
-//!   something newer in the row, or a floor above it.
+//! - rows are written at the ballot of the proposal that they belong to. So a delayed write cannot undo a newer one. Either the
+//!   row has a higher ballot, or it was dropped and the replica refuses all ballots that old.
 //!
 //! A failed proposal leaves only redundant rows behind: a copy of the newest version, or a tombstone for a version that was
 //! already removed.
@@ -28,17 +29,18 @@ pub struct Version {
     pub made_ms: u64,
 }
 
-/// What a key's register records about its versions. If this is empty, the register may be dropped.
+/// What a key's register records about its versions. If this is empty, the register may be dropped. Invariants:
 ///
-/// - An older null version is recorded only if the newest one is not null.
-/// - No version is newer than the newest.
+/// - `null` is set only if `newest` is not itself the null version.
+/// - No existing version has a higher id than `newest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Versions {
     /// The newest version, which the key's register itself holds.
     pub newest: Option<Version>,
-    /// The null version, if it is not the newest. It may have been removed since.
+    /// The id of S3's "null" version (written while versioning was off or suspended), unless that is the newest version. It may
+    /// have been removed since.
     pub null: Option<Ballot>,
-    /// The version that was removed last. Its row may still exist.
+    /// The id of the most recently removed version. Its stored row may not have been deleted yet, and readers must ignore it.
     pub removed: Option<Ballot>,
 }
 
@@ -47,14 +49,17 @@ pub struct Versions {
 pub struct Change {
     /// What the register records afterwards.
     pub next: Versions,
-    /// The version that was the newest until now. It must be copied to its own row first.
+    /// The id of the version that this change supersedes as the newest. Older versions are stored in rows of their own, so the
+    /// caller must first write it to its row.
     pub keeps: Option<Ballot>,
-    /// A version that was already removed, whose row becomes a tombstone.
+    /// The id of a version that an earlier change removed. The caller must first overwrite its stored row with a tombstone,
+    /// because `next` no longer records the removal.
     pub drops: Option<Ballot>,
 }
 
 impl Versions {
-    /// Adds a new newest version. A null version replaces the existing one.
+    /// Returns the change that adds `version` as the newest. A key has at most one "null" version, so a new null version removes
+    /// the previous one.
     #[must_use]
     pub fn put(&self, version: Version) -> Change {
         let keeps = self
@@ -80,7 +85,8 @@ impl Versions {
         }
     }
 
-    /// Removes a version. If it is the newest, `before` is the newest of the others.
+    /// Returns the change that removes version `id`. If that is the newest version, `before` must be the second newest, which
+    /// takes its place.
     #[must_use]
     pub fn remove(&self, id: Ballot, before: Option<Version>) -> Change {
         let newest = match self.newest {
@@ -99,7 +105,8 @@ impl Versions {
         }
     }
 
-    /// Forgets the version that was removed last, so that the register of a key without versions can be dropped.
+    /// Returns the change that completes the last removal and clears `removed`. If the key has no versions left, its register is
+    /// then empty and can be dropped.
     #[must_use]
     pub fn tidy(&self) -> Change {
         Change {
@@ -182,7 +189,8 @@ mod tests {
         assert_eq!(again.next.null_version(), Some(at(3)));
         assert!(!again.next.counts_row(at(1)));
         assert!(again.next.counts_row(at(2)));
-        // Null replaces null: nothing is kept, and the old id is recorded in case it had a row.
+        // If the newest version is null, a new null version replaces it without saving it. The old id is recorded as removed, in
+        // case a row was stored for it.
         let over = again.next.put(null(4));
         assert_eq!((over.keeps, over.drops), (None, Some(at(1))));
         assert_eq!(over.next.removed, Some(at(3)));
@@ -203,7 +211,7 @@ mod tests {
         let promoted = without.next.remove(at(3), Some(version(2)));
         assert_eq!(promoted.drops, Some(at(1)));
         assert_eq!(promoted.next.newest, Some(version(2)));
-        // Version 2 is the newest again, so its row is ignored.
+        // Version 2 has become the newest, so it is read from the key's register, and its separate row is ignored.
         assert!(!promoted.next.counts_row(at(2)));
         assert!(!promoted.next.counts_row(at(3)));
         let none = promoted.next.remove(at(2), None);

@@ -1,4 +1,4 @@
-//! How coded partitions move.
+//! Tests how erasure-coded partitions move between disks.
 
 use super::*;
 use crate::layout::DiskStanding;
@@ -6,7 +6,8 @@ use proptest::prelude::*;
 
 #[test]
 fn one_more_disk_of_any_size_adds_capacity() {
-    // Each gain is the best possible, if a node may hold two fragments and a disk one.
+    // Each case lists the disks per node, the new disk's id and size, and the most usable bytes that it can add. That maximum
+    // assumes up to two fragments of a chunk per node, and one per disk.
     for (disks, new, bytes, gain) in [
         (&[1; 6][..], 701, 1_000, 666),
         (&[1; 6], 701, 300, 200),
@@ -136,7 +137,7 @@ fn a_successor_cannot_reorder_slots_gather_fragments_or_change_a_pool() {
     assert!(refusal(&|next| next.pools[0].state = PoolState::Closed).contains("retired"));
 }
 
-/// Applies an event to the disk that `pick` selects, or to its node. Refusals are fine.
+/// Applies an event to the disk that `pick` selects, or to its node. If the layout change is refused, the event is skipped.
 fn disturb(layout: &mut Layout, kind: u8, pick: usize, bytes: u64) {
     let at = pick % layout.disks.len();
     let id = layout.disks[at].id;
@@ -178,7 +179,8 @@ fn disturb(layout: &mut Layout, kind: u8, pick: usize, bytes: u64) {
 }
 
 proptest! {
-    /// Every version on the way is checked as a successor, which covers slots and failure domains.
+    /// Each intermediate layout must be a valid successor of the one before. That includes that disks keep their positions in a
+    /// partition, and that fragments stay spread over nodes and zones.
     #[test]
     fn after_any_events_the_moves_end_with_fragments_apart(
         disks in prop::collection::vec(1..4_u128, 1..8),

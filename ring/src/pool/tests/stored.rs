@@ -1,4 +1,4 @@
-//! When a chunk counts as stored.
+//! Tests which combinations of fragments and whole chunks are enough to acknowledge a write.
 
 use super::*;
 use crate::slots::{Held, Slot};
