@@ -8,8 +8,9 @@ use ringfort_wire::seal::seal_inline;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use std::time::Duration;
 
-/// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
-/// chunks.
+/// An object's data, after it has been stored but before any metadata refers to it. Each of its chunks is already durable.
+///
+/// Dropping a `Body` deletes its chunks, unless [`Body::keep`] was called.
 pub struct Body {
     pub(super) coordinator: Coordinator,
     pub(super) owner: ChunkOwner,
@@ -18,19 +19,23 @@ pub struct Body {
     pub(super) is_kept: bool,
 }
 
-/// The location of a body, ready to be recorded in the object's head. A long chunk list is itself stored in chunks. Those chunks
-/// are deleted if this is dropped without [`PlacedBody::keep`].
+/// The location of a body, ready to be written into the object's metadata.
+///
+/// If the body's list of chunks is too long for the metadata, the list is stored in extra chunks. Dropping a `PlacedBody` deletes
+/// those extra chunks, unless [`PlacedBody::keep`] was called.
 pub struct PlacedBody {
     place: BodyPlace,
     list: Option<Box<Body>>,
 }
 
 impl Coordinator {
-    /// Decides where an object keeps its chunk list: in its head or, if the list is long, in extra chunks, which this stores.
-    /// `key` is the key that sealed (encrypted) the body's chunks.
+    /// Decides where an object keeps its list of chunks. A short list goes into the object's metadata. A long list goes into
+    /// extra chunks, which this function stores. `key` is the key that encrypted the body's chunks.
     ///
     /// # Errors
-    /// If a chunk could not be stored. [`WriteError::Corrupt`] if parts are sealed and there is no key, or the other way round.
+    ///
+    /// If a chunk could not be stored. [`WriteError::Corrupt`] if the parts are encrypted but `key` is `None`, or the other way
+    /// round.
     #[boxed]
     pub async fn body_place(
         &self,
@@ -177,10 +182,10 @@ impl Body {
         self.key.as_ref().map(BodyKey::data_key)
     }
 
-    /// Returns the location and key to record in the object's head, and the inline bytes to write with the head.
+    /// Returns the body's location and encryption key, for the object's metadata. Also returns the bytes to store inline with
+    /// that metadata, which are empty if the body is in chunks.
     ///
-    /// # Errors
-    /// If a long chunk list could not be stored.
+    /// # Errors If a long chunk list could not be stored.
     #[boxed]
     pub async fn place(&self) -> Result<(PlacedBody, Bytes), WriteError> {
         if let StoredBody::Inline(plain) = &self.stored {
@@ -197,8 +202,10 @@ impl Body {
         Ok((placed.await?, Bytes::new()))
     }
 
-    /// Returns the location and stored bytes of an inline body. Seals (encrypts) the body only if its key is wrapped. A bare key
-    /// would be stored in the same record as the bytes, so it would protect nothing.
+    /// Returns the location of an inline body, and the bytes to store for it.
+    ///
+    /// Encrypts the body only if its data key is wrapped, that is, encrypted under another key. An unwrapped key would be stored
+    /// right next to the bytes, so it would protect nothing.
     fn place_inline(&self, plain: &Bytes) -> (BodyPlace, Bytes) {
         match &self.key {
             Some(key) if key.stored().envelope().is_some() => {
@@ -228,20 +235,20 @@ impl PlacedBody {
         Self { place, list: None }
     }
 
-    /// Returns the location to record in the object's head.
+    /// Returns the location to record in the object's metadata.
     #[must_use]
     pub fn place(&self) -> &BodyPlace {
         &self.place
     }
 
-    /// As [`Body::keep`].
+    /// Keeps any extra chunks that hold the chunk list when this value is dropped. See [`Body::keep`] for when to call it.
     pub fn keep(&mut self) {
         if let Some(list) = &mut self.list {
             list.keep();
         }
     }
 
-    /// As [`Body::give_up`].
+    /// Deletes any extra chunks that hold the chunk list. See [`Body::give_up`] for when that is safe.
     pub fn give_up(self) {
         if let Some(list) = self.list {
             list.give_up();

@@ -21,12 +21,13 @@ use std::task::Poll;
 /// The most chunks that a download fetches ahead. More would only push each other out of the processor's cache.
 const READ_AHEAD_MAX: usize = 4;
 
-/// A streamed body. An error ends it, and the receiver must then abort its connection, never end the body silently.
+/// A stream of a body's bytes. An error ends the stream. The caller must then abort the client's connection, so that the client
+/// cannot mistake the truncated body for a complete one.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
 impl Coordinator {
     /// Streams bytes `range` of the object in `row`. `inline` is the inline body that was read together with `head`. The stream
-    /// fails if the body's key is wrapped; use [`Self::read_body_with_key`] for such bodies.
+    /// fails if the body's data key is wrapped (encrypted under another key). Use [`Self::read_body_with_key`] for such bodies.
     #[must_use]
     pub fn read_body(
         &self,
@@ -39,7 +40,8 @@ impl Coordinator {
         self.read_body_with_key(bucket, row, head, inline, range, None)
     }
 
-    /// Like [`Self::read_body`], with the key that the caller has unwrapped from the body's envelope.
+    /// Like [`Self::read_body`], but also reads a body whose data key is stored encrypted. The caller decrypts that key, and
+    /// passes it as `unwrapped`.
     #[must_use]
     pub fn read_body_with_key(
         &self,
@@ -156,8 +158,8 @@ impl Download {
             .is_some_and(|(chunk, _)| flows.is_crowded(*chunk))
     }
 
-    /// Starts to fetch the next range of a chunk. If memory is short, fetches only its first frames, and leaves the rest for
-    /// later.
+    /// Starts to fetch the next range of a chunk. If memory is short, fetches only the beginning of the range, and leaves the
+    /// rest for later.
     fn start_fetch(&mut self) {
         let Some((chunk, wanted)) = self.pieces.pop_front() else {
             return;

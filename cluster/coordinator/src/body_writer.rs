@@ -23,10 +23,12 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-/// How many times a chunk may switch to another partition because its own has lost its quorum.
+/// How many times a chunk may be sent to another partition, because too few disks of the previous partition were available.
 const MOVES_MAX: u32 = 2;
-/// How many chunks of a body may be arbitrarily short, because the client was slow or memory was scarce. Later chunks have a
-/// minimum size, so that at most this many more are short. The number is limited because a part's state must list all its chunks.
+/// How many chunks of a body may be arbitrarily short. A chunk ends early if the client is slow or memory is scarce.
+///
+/// After that many chunks, each further chunk must hold at least `1 / SHORT_CHUNKS_MAX` of the body's expected length, or be
+/// full. The limit exists because the metadata of a multipart upload's part must list all the part's chunks.
 const SHORT_CHUNKS_MAX: usize = 2048;
 /// How many bytes an upload collects in a small buffer before it reserves the memory for a chunk.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
@@ -69,7 +71,7 @@ struct Transfer {
 type TransferResult = Result<(), (Transfer, WriteError)>;
 
 impl Coordinator {
-    /// Whether every process of the cluster can read sealed bodies.
+    /// Whether new bodies may be sealed (encrypted). That requires every process of the cluster to be able to read such bodies.
     #[must_use]
     pub fn may_seal(&self) -> bool {
         self.layout()
@@ -84,8 +86,8 @@ impl Coordinator {
         DataKey::new(bytes)
     }
 
-    /// Returns a new unwrapped key, for a write or upload without server-side encryption. Returns `None` until bodies [may be
-    /// sealed](Self::may_seal).
+    /// Returns a new data key that will be stored in the clear, for a write or upload that asks for no server-side encryption.
+    /// Returns `None` if the cluster [does not encrypt bodies yet](Self::may_seal).
     #[must_use]
     pub fn new_bare_key(&self) -> Option<BodyKey> {
         self.may_seal().then(|| BodyKey::bare(self.new_data_key()))
@@ -192,8 +194,10 @@ impl BodyWriter {
         self.append(&data).await
     }
 
-    /// Waits for the memory to copy a sealed chunk of `len` bytes from another body. Such a chunk cannot be stored half filled,
-    /// so its memory counts as pinned: other uploads cannot reclaim it.
+    /// Waits for enough memory to copy an encrypted chunk of `len` bytes from another body.
+    ///
+    /// An ordinary upload can free memory for others by storing a half-filled chunk. A copied chunk must stay whole, so its
+    /// memory counts as pinned: other uploads cannot reclaim it.
     pub(super) async fn reserve_sealed(&mut self, len: usize) -> Result<Reservation, WriteError> {
         self.is_sealed = true;
         let demand = ChunkDemand {

@@ -32,14 +32,15 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-/// How many full chunks may still be in flight to slow replicas after a majority has stored them. The limit keeps a paused node
-/// from filling the gateway's memory. Beyond it, slow replicas are told later to fetch the chunk from their peers.
+/// Limits the data that may still be in flight to slow replicas after a majority has stored it, in units of full chunks. The
+/// limit keeps a paused node from filling the gateway's memory. Transfers beyond the limit are cancelled, and the slow replicas
+/// are told later to fetch those chunks from their peers.
 pub(super) const STRAGGLING_CHUNKS: usize = 8;
 
 const WINDOW_INITIAL_CHUNKS: usize = 8;
 
-/// Flow control for chunk transfers, separately for each storage class and pool. A class on slow disks must not hold up the
-/// others.
+/// Flow control for chunk transfers, separately for each storage class and erasure-coded pool. A class on slow disks must not
+/// hold up the others.
 pub(super) struct Flows(Vec<Flow>);
 
 pub(super) struct Flow {
@@ -152,11 +153,12 @@ impl StoreFailure {
 }
 
 impl Coordinator {
-    /// Stores a chunk on enough members of its partition, with retries. While the partition moves, that takes enough old members
-    /// and enough new ones. Starts no further attempt once `abandoned` completes.
+    /// Stores a chunk on enough members (disks) of its partition, with retries. While the partition is moving to other disks,
+    /// enough of the old members and enough of the new ones must store the chunk. Starts no further attempt once `abandoned`
+    /// completes.
     ///
-    /// # Errors
-    /// If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should delete it.
+    /// # Errors If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should
+    /// delete it.
     pub(super) async fn store_chunk(
         &self,
         mut outgoing: OutgoingChunk,
@@ -251,7 +253,8 @@ impl Coordinator {
                     self.let_straggle(chunk, owner, &late, answers);
                     return Ok(());
                 }
-                // The attempt has failed, and some disks are full. Wait briefly to learn whether a majority is.
+                // The attempt has failed, and some disks are full. Wait briefly to learn whether a majority of the disks is full,
+                // because retrying would then be pointless.
                 Verdict::Impossible if (1..=recipients.len() / 2).contains(&failure.full.len()) => {
                     until = until.min(Instant::now() + STRAGGLER);
                 }
@@ -264,7 +267,8 @@ impl Coordinator {
         Err(failure)
     }
 
-    /// Sends a chunk to each recipient. Records a hint for each that does not store it, so that it fetches the chunk later.
+    /// Sends a chunk to each recipient. Remembers the recipients that fail to store it, so that they can be told later to fetch
+    /// it.
     fn send_copies(
         &self,
         place: &Place,
@@ -328,7 +332,7 @@ impl Coordinator {
     }
 
     /// Lets the transfers to the `late` replicas finish in the background, after a majority has stored the chunk. If memory is
-    /// short, cancels them and records hints, so that those replicas fetch the chunk later.
+    /// short, cancels the transfers instead. Those replicas are then told later to fetch the chunk.
     fn let_straggle(
         &self,
         chunk: ChunkRef,

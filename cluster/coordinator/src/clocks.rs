@@ -1,10 +1,11 @@
-//! The time by the clocks of a row's replicas (docs/internals/design/clocks.md).
+//! Estimates the current time from the clocks of a key's replicas (docs/internals/design/clocks.md).
 //!
-//! Retention and expiry count from the date of a write, so one process's clock must not decide that date. The ballot's time is
-//! not enough: replicas refuse a ballot that is ahead of their clocks, but not one that is behind, nor one that they demanded.
+//! Retention and expiry count from the date of a write, so a single wrong clock must not decide that date. The timestamp in the
+//! write's Paxos ballot is not reliable enough. Replicas normally refuse a ballot that is ahead of their clocks. But they accept
+//! a ballot that is behind, and also one that is ahead only because they demanded a ballot that high.
 //!
 //! Replies to the regular pings carry each node's clock. So a write has to ask for the time only if the last pings are old, or if
-//! this process's clock has been set since.
+//! this process's clock has been set since then.
 
 use crate::propose::STRAGGLER;
 use crate::view::Place;
@@ -18,7 +19,7 @@ use ringfort_wire::message::{PingReply, PingRequest};
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout_at};
 
-/// Clocks that differ by no more than this agree.
+/// The largest difference at which two clocks still count as agreeing.
 const TOLERANCE_MS: u64 = 500;
 /// How long a sample of a node's clock stays valid. This spans several rounds of pings.
 const SAMPLE_LIFETIME_MS: u64 = 5_000;
@@ -26,9 +27,9 @@ const SAMPLE_LIFETIME_MS: u64 = 5_000;
 /// The true time lies within these bounds, unless the clocks of a majority of the replicas are wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockBounds {
-    /// A majority's clocks have reached this time, in milliseconds since 1970.
+    /// The lower bound, in milliseconds since 1970. A majority of the replicas' clocks show this time or later.
     earliest_ms: u64,
-    /// A majority's clocks have not passed this time.
+    /// The upper bound. A majority of the replicas' clocks show this time or earlier.
     latest_ms: u64,
 }
 
@@ -64,7 +65,7 @@ impl ClockBounds {
         }
     }
 
-    /// Whether a majority's clocks agree that this time has come.
+    /// Whether a majority of the replicas' clocks have reached `time_ms`, give or take the tolerance.
     pub(crate) fn has_reached(self, time_ms: u64) -> bool {
         time_ms <= self.earliest_ms.saturating_add(TOLERANCE_MS)
     }
@@ -142,7 +143,7 @@ impl Coordinator {
             let bounds = ClockBounds::of_majority(&place.rule, &clocks);
             match bounds {
                 Some(bounds) if bounds.is_tight() || is_complete => return Some(bounds),
-                // The clocks disagree, and the remaining replicas can tell which one is right.
+                // The clocks seen so far disagree. Wait briefly for the remaining replicas, which can break the tie.
                 Some(_) => deadline = deadline.min(Instant::now() + STRAGGLER),
                 None => {}
             }

@@ -1,5 +1,5 @@
-//! Distinguishes slow links from nodes that do not answer. Time limits are meant for silent nodes, so work on a slow link gets
-//! more time.
+//! Distinguishes slow network links from nodes that do not answer. Time limits are meant for silent nodes, so work on a slow link
+//! gets more time.
 
 use super::Coordinator;
 use super::types::BucketRef;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// The links from this process to the nodes of the layout.
+/// The network links from this process to the nodes of the layout.
 #[derive(Clone)]
 pub(super) struct Links {
     pub(super) transport: Arc<dyn Transport>,
@@ -20,14 +20,14 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Whether the link to this node is congested, in any lane.
+    /// Whether the network link to this node is congested in any lane (class of traffic).
     pub(super) fn is_congested(&self, node: NodeId) -> bool {
         Lane::ALL
             .into_iter()
             .any(|lane| self.transport.is_congested(node, lane))
     }
 
-    /// Whether any link is congested in one of these lanes.
+    /// Whether the network link to any node is congested in one of these lanes (classes of traffic).
     pub(super) fn is_any_congested(&self, lanes: &[Lane]) -> bool {
         let layout = self.layout.borrow().clone();
         let mut nodes = layout.iter().flat_map(|layout| &layout.nodes);
@@ -45,8 +45,8 @@ impl Links {
     }
 }
 
-/// Returns the latest time to wait for the answers to calls that start now. The transport times each call out sooner, unless its
-/// link is slow.
+/// Returns the deadline for the responses to calls that start now. It is only an upper limit: the transport times each call out
+/// sooner, unless the network link is slow.
 pub(super) fn round_deadline() -> Instant {
     Instant::now() + TRANSFER_MAX
 }
@@ -77,7 +77,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether a majority of the row's replicas answers, but over a congested link.
+    /// Whether a majority of the row's replicas is available, but the network link to at least one replica is congested.
     pub(super) fn is_behind_slow_link(&self, bucket: BucketRef, row: &RowKey) -> bool {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
             return false;

@@ -1,5 +1,5 @@
-//! Copies sealed chunks for another owner. Where possible, a copy is a *link*: a second id for bytes that the disks hold already.
-//! Otherwise the ciphertext is read and stored again.
+//! Copies encrypted chunks into another object or upload, as CopyObject does. Where possible, a copy is a *link*: a second id for
+//! bytes that the disks hold already. Otherwise the ciphertext is read and stored again.
 //!
 //! Each copy has an id of its own, so only the disks know that two chunks share their bytes.
 
@@ -15,15 +15,17 @@ use ringfort_wire::message::LinkObstacle;
 use ringfort_wire::task::boxed;
 use tokio::sync::Semaphore;
 
-/// How many chunks of one body are linked at once. Links that arrive together share a disk's fsync.
+/// How many chunks of one body are copied at once. Most copies are only links to the existing bytes, and link requests that
+/// arrive together share a disk's fsync.
 const CHUNKS_AT_ONCE: usize = 64;
 
-/// Why a copy reads and stores the bytes again, instead of linking to the source's bytes.
+/// Why copying an object has to read its bytes and store them again. The cheaper way is to *link* each chunk, which gives the
+/// bytes on disk a second chunk id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveReason {
-    /// The cluster is below feature level 4.
+    /// The cluster is below feature level 4, which lets chunks share their bytes.
     Level,
-    /// The body or the chunk is too short to be linked.
+    /// The body or the chunk is below the minimum size for sharing bytes with its copy.
     Small,
     /// The copied range covers only part of the chunk.
     Cut,
@@ -33,13 +35,14 @@ pub enum MoveReason {
     Tier,
     /// The source is not sealed (encrypted), because it was written below feature level 3.
     Unsealed,
-    /// The copy has another kind of encryption or another key, or is a part with SSE-KMS or SSE-C.
+    /// The copy uses a different kind of encryption or a different key than the source. This also covers a copy into a multipart
+    /// upload that uses SSE-KMS or SSE-C.
     Encryption,
-    /// The upload has another data key than the source.
+    /// The copy goes into a multipart upload whose data key differs from the source's.
     UploadKey,
     /// Too few members of the chunk's partition are serving.
     Unavailable,
-    /// Members of the chunk's partition declined to link it, for this reason.
+    /// Disks of the chunk's partition declined to share its bytes with the copy, for this reason.
     Declined(LinkObstacle),
 }
 
@@ -65,7 +68,7 @@ impl MoveReason {
 /// Why chunks could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// A source could be neither linked nor read.
+    /// A source chunk could not share its bytes with the copy, and reading them failed too.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// A copy could not be stored.
@@ -84,24 +87,27 @@ pub struct CopyDestination {
 }
 
 impl Coordinator {
-    /// Whether every node of the cluster can link chunks.
+    /// Whether every node of the cluster can link chunks, that is, copy a chunk by giving its stored bytes a second id.
     #[must_use]
     pub fn may_link(&self) -> bool {
         self.layout()
             .is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
     }
 
-    /// Checks whether a sealed chunk can be copied into the storage class `class` as a link, without moving its bytes.
+    /// Checks whether an encrypted chunk can be copied into the storage class `class` as a link: a second id for the same stored
+    /// bytes.
     ///
     /// # Errors
-    /// The reason why the bytes must be moved instead.
+    ///
+    /// The reason why the bytes must be read and stored again instead.
     pub fn check_link(&self, source: &ChunkRef, class: Option<&str>) -> Result<(), MoveReason> {
         let layout = self.layout().filter(|_| self.may_link());
         let layout = layout.ok_or(MoveReason::Level)?;
         if ChunkHome::of_chunk(source.id.0) != layout.home_for(class.and_then(ClassName::parse)) {
             return Err(MoveReason::Class);
         }
-        // In a pool, a small chunk's id decides which members hold it. Its copy could belong on members that lack the bytes.
+        // In an erasure-coded pool, a small chunk is stored whole on a few disks, which are chosen by its id. The copy gets
+        // another id, so it could belong on disks that do not have the bytes.
         let is_small = PieceId::parse(source.id.0).is_some_and(|id| id.piece() == Piece::Small);
         if is_small || (source.len as usize) < self.coded_min_bytes() {
             return Err(MoveReason::Small);
@@ -109,10 +115,10 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Stores a copy of each of these sealed chunks, as durably as an upload would. If it fails or is cancelled, the copies are deleted.
+    /// Stores a copy of each of these sealed chunks, as durably as an upload would. If it fails or is cancelled, the copies are
+    /// deleted.
     ///
-    /// # Errors
-    /// If a chunk could not be linked, and reading or storing its bytes failed too.
+    /// # Errors If a chunk could not share its stored bytes with its copy, and reading or storing its bytes failed too.
     #[boxed]
     pub async fn copy_chunks(
         &self,
@@ -137,8 +143,8 @@ impl Coordinator {
         }
     }
 
-    /// Copies one chunk: as a link if possible, and otherwise by reading and storing it. `moves` limits how many chunks of the
-    /// body are in memory.
+    /// Copies one chunk: if possible as a link (a second id for the same stored bytes), and otherwise by reading and storing it.
+    /// `moves` limits how many chunks of the body are in memory.
     #[boxed]
     async fn copy_chunk(
         &self,
@@ -155,7 +161,8 @@ impl Coordinator {
             Err(reason) => (reason, None),
             Ok(id) => {
                 let copy = ChunkRef { id, ..source };
-                // Create the body before the first request. Dropping it deletes the links, whatever happens next.
+                // Create the `Body` before sending any request. If the copy fails or is cancelled, dropping the `Body` deletes
+                // the new chunk from the disks that already have it.
                 let linked = self.pending_body(vec![copy], to);
                 let Err(reason) = self.link_chunk(source, copy, &to.owner).await else {
                     metrics::copy_linked(plain_len);
@@ -165,15 +172,15 @@ impl Coordinator {
             }
         };
 
-        // The chunk could not be linked, so move its bytes.
+        // The copy cannot share the source's bytes, so read them and store them again.
         let _turn = moves.acquire().await;
         let mut writer = self.body_writer(to.owner.clone(), 0, None).in_class(class);
         let memory = writer.reserve_sealed(source.len as usize).await?;
         let data = memory.attach(self.read_chunk(source, 0..source.len).await?);
         match partly_linked.filter(|(copy, _)| self.can_store(copy.id)) {
             Some((copy, mut linked)) => {
-                // Reuse the link's id, so that members that have linked already write nothing. From here on, the writer is
-                // responsible for deleting the chunk on failure.
+                // The attempt to link may have succeeded on some disks. Reuse its chunk id, so that those disks need not write
+                // the bytes. From here on, the writer is responsible for deleting the chunk on failure.
                 linked.keep();
                 writer.push_sealed_as(copy, data).await?;
             }

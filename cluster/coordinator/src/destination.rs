@@ -12,9 +12,9 @@ use ringfort_types::id::ChunkId;
 use std::sync::Arc;
 
 /// The length of the shortest chunk that is erasure-coded. The fragments of a shorter chunk would cost more in requests and
-/// records than they save.
+/// per-record overhead on disk than they save.
 pub const CODED_MIN_BYTES: usize = 64 * 1024;
-/// How many random ids to try for a chunk, to find one whose members are serving.
+/// How many random ids to try for a chunk, to find one that maps to a partition with enough available disks.
 const DRAWS_MAX: usize = 64;
 /// How many ids to try, to find one in a given partition. At worst, one id in a few thousand fits.
 const LINK_DRAWS_MAX: u32 = 1 << 20;
@@ -30,7 +30,8 @@ pub(super) struct ChunkSpec {
 }
 
 impl Coordinator {
-    /// Whether a class is stored differently from `STANDARD`. Even its small bodies then go into chunks.
+    /// Whether a storage class keeps its chunks in other partitions than `STANDARD` does. If so, even its small bodies are stored
+    /// as chunks instead of inline.
     pub(super) fn has_own_home(&self, class: Option<ClassName>) -> bool {
         class.is_some()
             && self
@@ -46,13 +47,14 @@ impl Coordinator {
         drawn.find(|id| self.can_store(*id)).unwrap_or_else(draw)
     }
 
-    /// A new id in the partition of `source`, which must not be a pool's small chunk.
+    /// Returns a new chunk id that maps to the same partition as `source`. If `source` is in an erasure-coded pool, it must be
+    /// large enough to be stored as fragments.
     pub(super) fn draw_link_id(&self, source: ChunkId) -> Option<ChunkId> {
         let layout = self.layout()?;
         let placement = layout.chunk_placement();
         let home = ChunkHome::of_chunk(source.0);
         let partition = placement.partition_of(source.0);
-        // Counting on from one random id is as unique as drawing each, and much cheaper.
+        // Try consecutive ids from a random start. They are as unlikely to collide as separate random ids, and much cheaper.
         let first = u128::from_le_bytes(self.environment().random_id());
         let drawn = (0..LINK_DRAWS_MAX).map(|count| first.wrapping_add(count.into()));
         drawn
@@ -60,7 +62,7 @@ impl Coordinator {
             .find(|id| placement.partition_of(id.0) == partition)
     }
 
-    /// Returns the length of the shortest chunk that is erasure-coded or linked.
+    /// Returns the minimum length at which a chunk is erasure-coded, or shares its stored bytes with a copy.
     pub(super) fn coded_min_bytes(&self) -> usize {
         CODED_MIN_BYTES.min(self.inner.options.chunk_bytes / 2)
     }
@@ -77,8 +79,9 @@ impl Coordinator {
         };
         let coded_min = self.coded_min_bytes();
         if !spec.is_sealed {
-            // Keep unencrypted chunks out of pools, whose pieces travel outside TLS. Such a chunk holds a chunk list, or a part
-            // of an upload that began before the cluster sealed bodies.
+            // Keep unencrypted chunks out of erasure-coded pools, because data is sent to those without TLS. A chunk is
+            // unencrypted if it holds a list of chunks, or if its multipart upload began before the cluster started to encrypt
+            // bodies.
             standard
         } else if (spec.len as usize) < coded_min || Geometry::new(spec.len, code.k()).is_none() {
             ChunkId(piece.with(Piece::Small).to_bytes())
@@ -98,7 +101,7 @@ impl Coordinator {
 }
 
 impl ClusterView {
-    /// Returns where to store a new chunk, or `None` if its pool has been dropped or is about to be.
+    /// Returns where to store a new chunk, or `None` if its erasure-coded pool has been dropped or is about to be.
     pub(super) fn place_new_chunk(self: &Arc<Self>, id: ChunkId) -> Option<Place> {
         let is_closed = self
             .layout

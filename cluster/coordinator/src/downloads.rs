@@ -23,7 +23,8 @@ use tokio::time::{Instant, sleep};
 const HOLD_MIN: Duration = Duration::from_hours(1);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const HOLD_MAX: Duration = Duration::from_hours(7 * 24);
-/// How many times per grace period a download renews the hold on its body, so that the hold survives lost renewals.
+/// How many times per grace period a download asks the nodes not to delete its body. Each request lasts for one grace period, so
+/// several in a row may get lost without harm.
 const RENEWALS_PER_GRACE: u32 = 12;
 const RENEW_EVERY_MIN: Duration = Duration::from_millis(100);
 const BODIES_PER_REQUEST: usize = 10_000;
@@ -33,7 +34,7 @@ const BODIES_PER_REQUEST: usize = 10_000;
 pub(crate) struct Downloads {
     running: BTreeMap<u64, Download>,
     next_number: u64,
-    /// Whether the task that renews the downloads' holds is running.
+    /// Whether the `renew_holds` task is running. That task keeps asking the nodes not to delete the bodies being downloaded.
     is_renewing: bool,
 }
 
@@ -43,7 +44,7 @@ struct Download {
     hold: Duration,
 }
 
-/// Removes a download from the running ones when dropped, so that its hold is no longer renewed.
+/// Unregisters a download when dropped, so that this process stops protecting the download's body from deletion.
 struct DownloadGuard {
     downloads: Arc<Mutex<Downloads>>,
     number: u64,
@@ -131,8 +132,8 @@ impl Coordinator {
     }
 }
 
-/// Keeps renewing the holds that protect running downloads from deletion. Ends when no download is left, or the coordinator is
-/// gone.
+/// Regularly asks the nodes not to delete the bodies that are being downloaded. Ends when no download is left, or the coordinator
+/// is gone.
 async fn renew_holds(inner: Weak<Inner>, every: Duration) {
     loop {
         sleep(every).await;
@@ -143,7 +144,8 @@ async fn renew_holds(inner: Weak<Inner>, every: Duration) {
                 downloads.is_renewing = false;
                 return;
             }
-            // Skip downloads that have only just begun. Most end within a moment, and the grace period covers those.
+            // Skip downloads that have only just begun. Most end within a moment, and need no protection because nodes always
+            // wait for a grace period before they delete a body.
             let needs_hold = |it: &&Download| (every / 4..it.hold).contains(&it.began.elapsed());
             let running = downloads.running.values();
             running.filter(needs_hold).map(|it| it.body).collect()

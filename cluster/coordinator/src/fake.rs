@@ -33,7 +33,8 @@ pub(super) struct FakeNode {
     pub(super) chunks: HashMap<ChunkId, Bytes>,
     pub(super) noted: Vec<ChunkId>,
     pub(super) verified: Vec<ChunkId>,
-    /// The promise horizon, as if found on disk after a restart. The node refuses all ballots up to this time.
+    /// The node refuses all ballots up to this time. A real node does so after a restart, because it has forgotten which ballots
+    /// it promised.
     pub(super) horizon: Timestamp,
     pub(super) generation: Generation,
     pub(super) floor: Ballot,

@@ -25,7 +25,7 @@ pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 
 /// The pending answers to a request.
 pub(super) struct Answers<R> {
-    /// Boxed, because the channel allocates room for 32 answers at once.
+    /// Receives the replicas' responses. Each is boxed, because the channel allocates room for 32 items at once.
     receiver: mpsc::UnboundedReceiver<Box<Answer<R>>>,
     /// Handles that cancel the calls which carry chunks. Other calls cannot be cancelled.
     transfers: Vec<AbortHandle>,
@@ -45,7 +45,8 @@ struct SpareReplicas {
     ask: Box<AskSpares>,
 }
 
-/// State shared by the calls that go out before any spare replica is asked. The first call to succeed records its latency.
+/// State shared by the calls of a request that goes to only a majority of the replicas at first. The first call to succeed
+/// records its latency.
 struct FirstCalls {
     _pending: oneshot::Sender<()>,
     coordinator: Coordinator,
@@ -53,7 +54,8 @@ struct FirstCalls {
     is_timed: AtomicBool,
 }
 
-/// Sends the request to the spare replicas, given those that have answered so far. Returns the number of calls started.
+/// Sends the request to the replicas that were left out at first. The argument lists the replicas that have already responded.
+/// Returns the number of calls started.
 type AskSpares = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
 impl<R> Answers<R> {
@@ -141,7 +143,8 @@ impl<R> Answers<R> {
     }
 }
 
-/// How many rounds in a row go to the same majority, so that their requests travel together.
+/// A busy coordinator sends each request to only a majority of the replicas. This is how many consecutive requests go to the same
+/// majority, so that they can be sent in batches.
 const ROUNDS_PER_TURN: usize = 256;
 
 /// How busy a coordinator is.

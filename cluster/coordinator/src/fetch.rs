@@ -33,7 +33,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
 
-/// A read gives up after this many attempts that find a damaged copy and no intact one. Trying longer rarely helps.
+/// A read gives up after this many attempts that find the chunk damaged on some replica and intact on none. Trying longer rarely
+/// helps.
 const DAMAGED_ATTEMPTS_MAX: usize = 3;
 
 /// A request to read a range of one chunk.
@@ -42,7 +43,8 @@ pub(super) struct ChunkRead {
     /// The wanted bytes: offsets in the plaintext if there is a `key`, and in the stored bytes otherwise.
     pub(super) range: Range<u32>,
     pub(super) key: Option<DataKey>,
-    /// The chunk's owner. If it is given, the read has missing copies repaired, and reports the chunk if it is lost.
+    /// The object or upload that the chunk belongs to. If this is set, the read schedules a repair for each replica that lacks
+    /// the chunk, and reports the chunk as lost if no replica has it intact.
     pub(super) owner: Option<Arc<ChunkOwner>>,
     /// Whether the caller only wants to know that the chunk is there.
     pub(super) is_probe: bool,
@@ -126,10 +128,10 @@ impl Coordinator {
         async move { fetch.await.map(join) }
     }
 
-    /// Checks that a copy of a chunk exists, or enough fragments. Reads one byte of each.
+    /// Checks that a chunk is available, by reading one byte from a replica. For an erasure-coded chunk, reads one byte from each
+    /// of enough fragments.
     ///
-    /// # Errors
-    /// As [`Self::read_chunk`].
+    /// # Errors As [`Self::read_chunk`].
     #[boxed]
     pub async fn probe_chunk(&self, chunk: ChunkRef) -> Result<(), ReadError> {
         let range = chunk.len.saturating_sub(1)..chunk.len;
@@ -226,8 +228,9 @@ impl Coordinator {
                 // Another gateway wrote the chunk using a newer layout, so these replicas were the wrong ones to ask.
                 self.await_newer_layout(&place.view).await;
             } else if failures.iter().all(|it| it.cause == Cause::Missing) {
-                // In a pool, look twice before calling the chunk lost. A concurrent repair may have added pieces where we had
-                // already looked, and then removed the pieces that we had not reached yet.
+                // Look twice before reporting an erasure-coded chunk as lost, because we may have raced with a repair. The repair
+                // may have added data on disks that we had already asked, and then removed it from disks that we had not asked
+                // yet.
                 if slots.is_none() || was_missing {
                     return Err(ReadError::Corrupt(why));
                 }
@@ -235,8 +238,8 @@ impl Coordinator {
                 continue;
             }
 
-            // Count a timeout as an answer, because a slow replica is not gone. One timeout would otherwise use up the time
-            // allowed for unreachable replicas.
+            // The retry budget gives up early if no replica seems reachable, and a single timeout would use up that allowance. A
+            // slow replica is not unreachable, so count a timeout as a response.
             if any(Cause::TimedOut) {
                 budget.note_answers();
             }
@@ -244,8 +247,8 @@ impl Coordinator {
                 damaged_attempts += 1;
             }
             let is_hopeless = damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count();
-            // Report `Corrupt` only if no replica can have an intact copy. Background jobs skip a corrupt chunk, but wait for one
-            // whose holder may return.
+            // Report `Corrupt` only if no replica can have an intact copy. Background jobs skip a corrupt chunk, but should wait
+            // if the chunk may be on a disk that is only offline.
             if is_hopeless && failures.iter().all(FetchFailure::is_final) {
                 return Err(ReadError::Corrupt(why));
             }
@@ -290,8 +293,8 @@ impl Coordinator {
         Ok(parts)
     }
 
-    /// Records hints, so that the `lacking` replicas fetch the chunk. Call this only after a successful read, which shows that
-    /// the chunk was not deleted.
+    /// Remembers to tell the `lacking` replicas to fetch the chunk from their peers. Call this only after a successful read,
+    /// which shows that the chunk was not deleted.
     pub(super) fn hint_lacking(
         &self,
         read: &ChunkRead,
@@ -385,8 +388,8 @@ impl Coordinator {
             }
         };
 
-        // Treat the piece on a member that is gone for good as missing, instead of waiting for it. The layout lists such a member
-        // of a pool until it has a successor, which may be never.
+        // If a disk of an erasure-coded pool is gone for good, treat its data as missing instead of waiting for the disk. The
+        // layout keeps listing such a disk until another disk replaces it, which may never happen.
         let is_lost = matches!(cause, Cause::TimedOut | Cause::Other)
             && place.view.layout.pool_of(place.partition).is_some()
             && place.view.is_given_up(to);
@@ -396,7 +399,8 @@ impl Coordinator {
         })
     }
 
-    /// Tells a replica to check its copy. If the request gets lost, the next read or scrub finds the damage again.
+    /// Tells a replica to check its stored chunk `id` for damage. If the request gets lost, the next read or scrub finds the
+    /// damage again.
     fn request_verification(&self, to: Replica, node: NodeId, id: ChunkId) {
         if !self.may_seal() {
             return;

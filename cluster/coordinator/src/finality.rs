@@ -1,8 +1,9 @@
-//! Makes a snapshot final, by deciding every write that was in flight when the snapshot raised the bucket's generation.
+//! Makes a snapshot's content final, by deciding the outcome of every write that was in flight when the snapshot was taken.
 //!
-//! Such a write may have reached only one replica, and a repair could complete it at any later time. So first *all* members store
-//! the new generation, after which none accepts an older write. Then their rows are compared. A key is decided once a majority
-//! holds a value at or above every ballot that any member has for it.
+//! Such a write may have reached only one replica, and a repair could complete it at any later time. Every write carries the
+//! bucket's *generation*, a counter that taking a snapshot increments. So first *all* replicas store the new generation, after
+//! which none accepts an older write. Then their rows are compared. A key is decided once a majority holds a value whose ballot
+//! is at least as high as every ballot that any replica has for the key.
 
 use super::list::places_of;
 use super::raise::Reach;
@@ -32,18 +33,18 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(15);
 const ROWS_PER_PAGE: u16 = 1_000;
 
 impl Coordinator {
-    /// Decides every write to the bucket's keys that was checked against a generation older than `bucket`'s. Reads no rows if the
-    /// replicas' checksums agree.
+    /// Makes sure that every write that began under older settings of the bucket has either taken effect or never will. These are
+    /// the writes that carry a lower generation than `bucket.generation`. Reads no rows if the replicas' checksums agree.
     ///
-    /// # Errors
-    /// If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
+    /// # Errors If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
     #[boxed]
     pub async fn settle_earlier_writes(&self, bucket: BucketRef) -> Result<(), ReadError> {
         let view = self.view().ok_or_else(|| {
             ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
         })?;
-        // Look up the members before raising the generation. If the layout changes meanwhile, the requests below then fail,
-        // because their epochs are outdated.
+        // Look up the replicas before telling them the bucket's new generation (the version of its settings). If a partition gets
+        // other replicas in between, the requests below carry an outdated layout epoch, and fail instead of overlooking the
+        // change.
         let places = places_of(bucket, &view);
         self.raise_on(bucket, bucket.generation, Reach::All).await?;
         let settled: Vec<_> = places
@@ -117,8 +118,8 @@ impl Coordinator {
         }
     }
 
-    /// Makes sure that a majority holds the row at the ballot `highest` or above. Usually the write was only in flight, and a
-    /// read shows that it has finished.
+    /// Makes sure that a majority holds the row at the ballot `highest` or above. Usually the write with that ballot was merely
+    /// still in flight, and a read shows that it has finished.
     async fn decide_above(
         &self,
         bucket: BucketRef,
@@ -126,7 +127,8 @@ impl Coordinator {
         row: &RowKey,
         highest: Ballot,
     ) -> Result<(), ReadError> {
-        // Use the bucket's newest generation, so that taking another snapshot does not make this work start over.
+        // Each new snapshot increments the bucket's generation, and replicas refuse requests with an older one. Look up the
+        // newest generation, so that another snapshot does not make this work start over.
         let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
         let current = current.await?;
         if self.read::<KeyState>(current, row, false).await?.ballot < highest {
@@ -150,8 +152,9 @@ fn not_voting(place: &Place, node: NodeId) -> ReadError {
 }
 
 /// Compares one page of rows from each member. All pages begin after `from`. Returns the keys in `from`'s bucket whose highest
-/// ballot is not on a majority, and the position where the next pages begin. Ignores the rows of older versions, because their
-/// key's value decides which of them count.
+/// ballot is not on a majority, and the position where the next pages begin.
+///
+/// Ignores the extra rows that hold an object's older versions, because the key's main row decides which of those versions exist.
 fn compare(
     rule: &QuorumRule,
     from: &RowKey,

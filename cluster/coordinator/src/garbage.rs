@@ -12,10 +12,9 @@ use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 
 impl Coordinator {
-    /// Empties the register of a part whose upload has ended. Returns whether there was anything to empty.
+    /// Clears the stored state of a part whose multipart upload has ended. Returns whether there was anything to empty.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn empty_part(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, PartState>| match seen.state {
@@ -35,11 +34,10 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// Empties a key's register in a permanently removed bucket, where nothing it names is reachable. Returns whether there was
-    /// anything to empty.
+    /// Clears the stored state of a key whose bucket has been deleted for good, so that no client can reach the key's data any
+    /// more. Returns whether there was anything to empty.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn empty_key(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, KeyState>| match seen.state {

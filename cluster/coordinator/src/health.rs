@@ -37,9 +37,9 @@ pub(super) struct Health {
     began: Instant,
     heard: Mutex<BTreeMap<NodeId, Instant>>,
     failed: Mutex<HashMap<NodeId, Instant>>,
-    /// Disks with slow syncs, as last reported by the control set.
+    /// Disks with slow syncs, as last reported by the control nodes.
     slow: RwLock<HashSet<DiskId>>,
-    /// Disks that kept a round waiting after others had answered, and when.
+    /// The disks that were late to respond to a request that other replicas had already answered, and when that last happened.
     late: RwLock<HashMap<DiskId, Instant>>,
     /// Disks that refused a repair for lack of room, and when.
     full: Mutex<HashMap<DiskId, Instant>>,
@@ -52,7 +52,7 @@ pub(super) struct Health {
     pings: Mutex<HashMap<NodeId, PingReply>>,
 }
 
-/// The last partition counts, and the inputs they were computed from.
+/// The cached numbers of healthy, degraded and unavailable partitions, with the inputs that they were computed from.
 struct CachedCounts {
     view: Arc<ClusterView>,
     serving: HashSet<DiskId>,
@@ -99,17 +99,17 @@ impl Health {
         self.is_suspect(node) || self.is_slow(replica.disk)
     }
 
-    /// Whether the control set has reported slow syncs on a disk.
+    /// Whether the control nodes have reported slow syncs on a disk.
     pub(super) fn is_slow(&self, disk: DiskId) -> bool {
         self.slow.read().contains(&disk)
     }
 
-    /// Notes that a disk kept a round waiting after others had answered.
+    /// Records that a disk was late to respond to a request that other replicas had already answered.
     pub(super) fn note_late(&self, disk: DiskId) {
         self.late.write().insert(disk, Instant::now());
     }
 
-    /// Whether the disk recently kept a round waiting.
+    /// Whether the disk was recently late to respond to a request that other replicas had already answered.
     pub(super) fn is_late(&self, disk: DiskId) -> bool {
         self.late
             .read()
@@ -166,8 +166,8 @@ impl Health {
             .holds(|replica| self.is_serving(&place.view, replica))
     }
 
-    /// Whether a replica is likely to answer: the layout has not given it up, it was serving at the last round of pings, and its
-    /// node has not failed just now.
+    /// Whether a replica is likely to answer: the layout does not mark it as lost for good, it was serving at the last round of
+    /// pings, and its node has not failed just now.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
         let serves = |known: &CachedCounts| known.serving.contains(&replica.disk);
         !view.is_given_up(replica)
@@ -296,7 +296,7 @@ impl Coordinator {
         }
     }
 
-    /// Classifies an outage in which some standard partitions lack a quorum.
+    /// Classifies an outage in which some partitions for metadata or `STANDARD` chunks lack a quorum.
     async fn outage(
         &self,
         view: &Arc<ClusterView>,
@@ -309,7 +309,8 @@ impl Coordinator {
             return Outage::Catalog;
         }
 
-        // The outage is local if the control set still reaches silent nodes that would restore a quorum.
+        // Ask the control nodes whether they can reach the nodes that we cannot. If they can, and those nodes would restore a
+        // quorum, the outage is local to this gateway.
         let mut cut_off = self.ask_control_set().await.unwrap_or_default().nodes;
         cut_off.retain(|it| it.condition == NodeCondition::Up && silent.contains(&it.node));
         let serves_others = |replica| {
@@ -330,7 +331,8 @@ impl Coordinator {
         }
     }
 
-    /// Pings all nodes once, delivers hints to the disks that serve, updates the metrics, and returns this gateway's readiness.
+    /// Pings all nodes once, starts to repair the writes that the available disks have missed, updates the metrics, and returns
+    /// this gateway's readiness.
     async fn ask_nodes(&self) -> Readiness {
         let Some(view) = self.view() else {
             return Readiness::unready(
@@ -371,7 +373,8 @@ impl Coordinator {
                 .lock()
                 .observe(outage, Instant::now())
         };
-        // Stay ready if only partitions of other storage classes are down. Otherwise load balancers would drop every gateway.
+        // Stay ready if the only unavailable partitions belong to storage classes other than `STANDARD`. Otherwise load balancers
+        // would drop every gateway.
         let lacking = counts.without_quorum;
         if lacking == counts.of_classes_without_quorum {
             let reason = match lacking {
@@ -416,7 +419,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a partition holds rows, or takes new `STANDARD` chunks.
+/// Whether a partition holds metadata rows, or takes new `STANDARD` chunks.
 #[must_use]
 pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     let pool = layout
@@ -425,7 +428,8 @@ pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
 }
 
-/// Returns a predicate for whether a replica is on a disk that `is_chosen` selects, and has not been given up by the layout.
+/// Returns a predicate for whether a replica is on a disk that `is_chosen` selects, and is not marked in the layout as lost for
+/// good.
 pub fn replicas_on(
     layout: &Layout,
     is_chosen: impl Fn(&DiskId) -> bool,

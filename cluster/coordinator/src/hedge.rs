@@ -39,8 +39,10 @@ impl TailLatency {
 pub(super) struct Hedge {
     /// The moving average of the time that successful requests took.
     usual: Mutex<Duration>,
-    /// Lets only one read at a time ask a second replica because the link to its first is congested. If only that link is slow,
-    /// the read ends soon and releases this lock. If all links are slow, more requests would only add to the traffic.
+    /// A read must hold this lock to ask a second replica while the network link to its first replica is congested.
+    ///
+    /// If only that one link is slow, the second replica responds quickly, and the lock is soon free for the next read. If all
+    /// links are slow, the lock prevents extra requests that would only add to the traffic.
     duplicate: tokio::sync::Mutex<()>,
 }
 

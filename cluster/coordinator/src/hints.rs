@@ -1,7 +1,8 @@
-//! Hints: the rows, chunks and deletions that a replica missed from this gateway. They are delivered when it answers again.
+//! Remembers the writes and deletions that this gateway could not deliver to a replica. Each such note is a *hint*. When the
+//! replica responds again, the gateway uses the hints to bring it up to date.
 //!
-//! Hints are kept in memory and bounded. Losing one costs time, not correctness: the next reader or the sweep between replicas
-//! finds the same gap, and orphan collection finds a forgotten deletion.
+//! Hints are kept in memory, and their number is limited. Losing one only delays the repair. The next read, or the regular
+//! comparison of the replicas, finds a missed write. Garbage collection finds a chunk whose deletion was missed.
 
 use super::{BucketRef, Coordinator};
 use bytes::Bytes;
@@ -17,11 +18,11 @@ use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The most hints of each kind to keep for one disk.
+/// The most missed rows to remember for one disk. The same limit applies to missed chunks, and to missed deletions.
 const REMEMBERED_MAX: usize = 100_000;
 /// How many rows are repaired at once.
 const ROWS_AT_ONCE: usize = 8;
-/// Hints delivered in one batch, before the node is pinged again.
+/// How many missed rows, chunks or deletions are delivered to a disk in one batch.
 const BATCH: usize = 500;
 
 #[derive(Default)]
@@ -59,7 +60,7 @@ impl Hints {
         }
     }
 
-    /// Drops the hints for chunks that are being deleted.
+    /// Forgets that any replica missed these chunks, because the chunks are being deleted.
     pub(super) fn forget_chunks(&self, chunks: &[ChunkRef]) {
         for missed in self.missed.lock().values_mut() {
             if !missed.chunks.is_empty() {
@@ -80,7 +81,7 @@ impl Hints {
         }
     }
 
-    /// Returns the number of undelivered hints: first for rows, then for chunks and their deletions.
+    /// Returns how many missed writes await repair, as `(rows, chunks)`. The second number includes missed deletions of chunks.
     pub(super) fn waiting(&self) -> (usize, usize) {
         let missed = self.missed.lock();
         missed.values().fold((0, 0), |(rows, chunks), missed| {
@@ -89,8 +90,8 @@ impl Hints {
         })
     }
 
-    /// Returns the disks whose hints can be delivered now, and marks them as in progress. Drops the hints for disks that are out
-    /// of the cluster: if such a disk returns, its data is copied again anyway.
+    /// Returns the disks whose hints (notes of missed writes) can be delivered now, and marks them as in progress. Drops the
+    /// hints for disks that are out of the cluster: if such a disk returns, its data is copied again anyway.
     fn begin(&self, serving: &HashSet<DiskId>, layout: &Layout) -> Vec<DiskId> {
         let mut missed = self.missed.lock();
         missed.retain(|disk, missed| {
@@ -145,20 +146,20 @@ fn take_batch<K: Ord, V>(hints: &mut BTreeMap<K, V>) -> impl Iterator<Item = (K,
     std::iter::from_fn(move || hints.pop_first()).take(BATCH)
 }
 
-/// Whether a disk no longer takes part: it or its node is out, or has left the layout.
+/// Whether a disk no longer stores data for the cluster: the disk or its node is marked as out, or is not in the layout at all.
 fn is_out(layout: &Layout, disk: DiskId) -> bool {
     let found = layout.disk(disk);
     found.is_none_or(|(_, entry)| layout.is_disk_out(entry))
 }
 
 impl Coordinator {
-    /// Returns how many rows, and how many chunks, replicas are known to have missed and have not been given yet.
+    /// Returns how many writes that replicas have missed are waiting for this process to repair them, as `(rows, chunks)`.
     #[must_use]
     pub fn hints_waiting(&self) -> (usize, usize) {
         self.inner.hints.waiting()
     }
 
-    /// Starts to deliver the waiting hints to every disk that is serving again.
+    /// Starts to repair the writes and deletions that the disks in `serving` have missed.
     pub(super) fn deliver_hints(&self, serving: &HashSet<DiskId>) {
         let Some(layout) = self.layout() else { return };
         for disk in self.inner.hints.begin(serving, &layout) {
@@ -209,7 +210,8 @@ impl Coordinator {
                 self.inner.hints.row_missed(replica, bucket, &row);
             }
             if is_stuck {
-                // This node or its peers are down again. The next round of pings decides when to resume.
+                // A repair failed, so this node or its peers are probably down. Stop here. Delivery resumes when a later ping
+                // finds the disk available.
                 return;
             }
         }

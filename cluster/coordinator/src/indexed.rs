@@ -54,7 +54,8 @@ impl Coordinator {
         let mut holders = place.recipients();
         let needed = code.map_or(1, |it| it.k());
         holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
-        // Skip a moving partition: two of its members may hold the same fragment, which would then count twice.
+        // Skip a partition that is moving to other disks. An old and a new disk may hold the same fragment, which would then
+        // count twice.
         let can_ask = view.layout.level >= level::RECORD_LOCATIONS && !place.rule.is_joint();
         let holders = holders.get(..needed).filter(|_| can_ask)?;
         let pieces = holders.iter().map(|(to, node)| {

@@ -27,8 +27,9 @@ impl Coordinator {
         &self.inner.clients
     }
 
-    /// Returns the rate to which a rate-limited job slows down while clients are active. That is normally the background floor.
-    /// If an operator has raised the job's limit above the usual one, the result rises in proportion.
+    /// Returns the rate to which a rate-limited job slows down while clients are active. That is normally
+    /// `background_floor_bytes_per_s`. If an operator has raised the job's limit above the usual one, the result rises in
+    /// proportion.
     #[must_use]
     pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
         let floor = self.background_floor_bytes_per_s();
@@ -94,7 +95,8 @@ impl Coordinator {
         let report = self.process_report();
         let both = &ReportProcessRequest { jobs, report };
         let send = |node| async move {
-            // An older release may refuse the combined report. Then send only the jobs, which it may refuse too.
+            // A node that runs older software may refuse the combined report of jobs and health. Then send only the jobs,
+            // although the node may refuse those too.
             match self.ask_node(node, both.clone()).await {
                 Err(CallError::Refused(_)) => self.ask_node(node, both.jobs.clone()).await,
                 reply => reply,

@@ -20,7 +20,7 @@ enum Kind {
 }
 
 const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
-/// How many incoming calls per second a node times on its own side.
+/// The most incoming calls per second whose duration a node measures itself.
 const SAMPLES_MAX: u64 = 100;
 
 /// Identifies one series of measurements: a disk's id, the kind of call, and whether the disk's node timed it instead of the
@@ -32,8 +32,8 @@ pub(crate) struct Latencies {
     /// Four counters per series for the current second: calls, slow calls, total microseconds, and errors.
     counts: RwLock<BTreeMap<Series, [AtomicU64; 4]>>,
     samples: AtomicU64,
-    /// Totals over two overlapping periods. The first covers the last 30 to 60 seconds. Every 30 seconds, the second replaces the
-    /// first and starts again from zero.
+    /// Latency totals over two overlapping periods. `recent[0]` covers the last 30 to 60 seconds. Every 30 seconds, `recent[1]`
+    /// is moved to `recent[0]`, and restarts from zero.
     recent: Mutex<[BTreeMap<Series, DiskLatency>; 2]>,
 }
 
@@ -164,11 +164,12 @@ impl Coordinator {
     }
 }
 
-/// Picks the total to report for each series. That is the longer period's, unless the shorter period shows that the caller's
-/// calls are no longer slow.
+/// Picks the latency totals to report for each disk and kind of call. These are normally the totals over the `longer` period. But
+/// if the calls that this process made were slow over that period and are fast in the `shorter`, more recent one, the recent
+/// totals are used.
 ///
-/// Processes reset their totals at different times. If a caller still reported slow calls after the node had forgotten them, the
-/// health report would blame the network.
+/// The reason is that both the caller and the called node time calls, and they reset their totals at different times. If the
+/// caller still reported slow calls after the node had forgotten them, the health report would blame the network.
 fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
     let sums = longer
         .iter()

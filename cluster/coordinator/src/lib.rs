@@ -131,16 +131,18 @@ pub struct CoordinatorOptions {
     pub chunks_in_flight: usize,
     /// The most memory for all bodies that are being read or written.
     pub body_memory_bytes: usize,
-    /// How long an operation may take, counted from the start of its proposal. Time lost on a slow link does not count.
+    /// How long an operation may take. For a write, the time counts from the start of the metadata update. Time lost on a slow
+    /// network link does not count.
     pub operation_timeout: Duration,
     /// How long a replica may work on one request, and how long its connection may go without progress.
     pub call_timeout: Duration,
-    /// How long the chunks of a replaced object are kept for reads in progress. Longer downloads ask the nodes to keep their
-    /// chunks, and each such request lasts this long too.
+    /// How long the chunks of a replaced object are kept for reads in progress. A download that takes longer keeps asking the
+    /// nodes to postpone the deletion, each time by this duration.
     pub delete_grace: Duration,
     /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
-    /// With this many operations in progress, Reads and Prepares go to a majority first instead of all replicas.
+    /// The number of concurrent operations at which the coordinator counts as busy. It then sends Read and Prepare requests to
+    /// only a majority of the replicas at first, instead of to all.
     pub busy_from: usize,
     /// How many versions or buckets garbage collection and `verify` list at once, 1 to 1,000.
     pub scan_page: usize,
@@ -178,12 +180,12 @@ pub struct Coordinator {
 struct Inner {
     transport: Arc<dyn Transport>,
     layout: watch::Receiver<Option<Arc<Layout>>>,
-    /// Notified when a replica shows a newer epoch than ours, so that the layout is fetched early.
+    /// Notified when a replica turns out to know a newer layout than ours, so that the new layout is fetched early.
     layout_wanted: Arc<Notify>,
     view: Mutex<Option<Arc<ClusterView>>>,
     environment: Environment,
-    /// The earliest birth time (start time) that a new operation may get. Replicas refuse operations that were born before their
-    /// *birth bound*, and this is the highest bound that a refusal has reported.
+    /// The earliest start time that a new operation may be given. Each replica has a cutoff time, and refuses operations that
+    /// started before it. This field holds the latest cutoff that any refusal has reported.
     born_from: Mutex<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
@@ -205,7 +207,7 @@ struct Inner {
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
-    /// Limits the chunks that are being linked.
+    /// Limits how many chunks are being linked at once. Linking copies a chunk by giving its stored bytes a second id.
     linking: Semaphore,
     downloads: Arc<Mutex<downloads::Downloads>>,
     suspects: tiered::Suspects,
@@ -371,9 +373,11 @@ impl Coordinator {
         self.inner.batching.enter(1).await
     }
 
-    /// Records that a replica refused an operation for being born (started) before `bound`. Later operations get a birth time of
-    /// at least `bound`. The clock alone is not enough: clocks that ran ahead may have pushed the bound into the future, and it
-    /// never drops.
+    /// Records that a replica refused an operation because it started before the replica's cutoff time, `bound`. From now on, new
+    /// operations get a start time of at least `bound`.
+    ///
+    /// Using the current time would not always be enough. A clock that ran ahead may have set the cutoff in the future, and a
+    /// cutoff never moves back.
     fn note_bound(&self, bound: Timestamp) {
         let mut born_from = self.inner.born_from.lock();
         *born_from = bound.max(*born_from);
@@ -431,11 +435,12 @@ impl Coordinator {
             let payload = Bytes::new();
             match call(transport, node, lane, request, payload, CHANGE_WITHIN).await {
                 Ok((ChangeLayoutReply::Changed { version }, _)) => return Ok(version),
-                // During an upgrade, some nodes run a release that cannot parse the change.
+                // During an upgrade, this node may run software that is too old to parse the change. Try the next node.
                 Ok((ChangeLayoutReply::Refused(why), _)) if is_for_newer_releases(&why) => {
                     silent.push(why);
                 }
-                // An earlier node may have made the change and then failed to store it.
+                // A node that we asked earlier failed with a disk error, possibly after the change took effect. So this refusal
+                // may only mean that the change has been made already.
                 Ok((ChangeLayoutReply::Refused(why), _)) if may_be_made => {
                     return match why == UNCHANGED {
                         true => Ok(self.layout().map_or(0, |known| known.version)),
@@ -526,7 +531,7 @@ impl Coordinator {
         if let Err(CallError::Refused(refusal)) = reply
             && refusal.code == NodeErrorCode::NotMember
         {
-            // The node has left or joined the partition, so there is probably a newer layout.
+            // The node says that its disk is not the replica that our layout names, so there is probably a newer layout.
             self.inner.layout_wanted.notify_one();
         }
     }

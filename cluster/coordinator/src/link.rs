@@ -1,5 +1,6 @@
-//! Asks the members of a partition to *link* a chunk: to give its stored bytes a second id. A link must reach as many members as
-//! a newly stored chunk: a majority, or what its pool requires.
+//! Asks the members of a partition to *link* a chunk: to give its stored bytes a second id. This copies the chunk without moving
+//! its bytes. As many members must store the link as would have to store a new chunk: a majority, or the number that the erasure
+//! code requires.
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
@@ -17,13 +18,14 @@ use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use tokio::time::timeout_at;
 
-/// How many chunks a process links at once. With more, overloaded nodes would refuse links, and the fallback of sending the bytes
-/// would add to their load.
+/// How many chunks a process links (copies without moving their bytes) at once. With more, overloaded nodes would refuse links,
+/// and the fallback of sending the bytes would add to their load.
 pub(super) const LINKS_IN_FLIGHT_MAX: usize = 256;
-/// How many times a link is tried if members keep reporting another layout.
+/// How many times to try to link a chunk (give its stored bytes a second id), if disks keep refusing because their layout version
+/// differs from ours.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Why an attempt has not linked a chunk.
+/// Why an attempt has failed to link a chunk, that is, to give its stored bytes a second id.
 struct LinkFailure {
     reason: MoveReason,
     /// Whether a member refused because it has another version of the layout.
@@ -31,7 +33,8 @@ struct LinkFailure {
 }
 
 impl Coordinator {
-    /// Stores `copy` as a link to `source`, which is in the same partition. After an error, some members may have the link.
+    /// Makes `copy` a link to `source`: a second id for the same stored bytes. Both ids must map to the same partition. After an
+    /// error, some disks may have stored the link.
     pub(super) async fn link_chunk(
         &self,
         source: ChunkRef,
@@ -54,7 +57,8 @@ impl Coordinator {
         Err(MoveReason::Unavailable)
     }
 
-    /// Makes one attempt to link a chunk, under one layout. Does not wait for members that are known to be down.
+    /// Makes one attempt to give the stored bytes of `source` the second id `copy`, under one layout. Does not wait for members
+    /// that are known to be down.
     async fn link_on_members(
         &self,
         place: &Place,
@@ -113,7 +117,8 @@ impl Coordinator {
         Err(failure)
     }
 
-    /// Awaits the remaining answers in the background. Members that end up without the link fetch the chunk from their peers.
+    /// Waits in the background for the remaining responses to a request to link (copy) a chunk. Each disk that ends up without
+    /// the new chunk is told later to fetch it from its peers.
     fn hint_unlinked(
         &self,
         mut unlinked: Vec<Replica>,
@@ -139,7 +144,8 @@ impl Coordinator {
     }
 }
 
-/// Returns the id of the piece that a member stores: the whole chunk, or in an erasure-coded pool, the fragment of its slot.
+/// Returns the id under which `member` stores its share of `chunk`. For a replicated chunk, that is the chunk's own id. For an
+/// erasure-coded chunk, it is the id of the member's fragment.
 fn own_piece(slots: Option<&Slots>, chunk: ChunkId, member: Replica) -> ChunkId {
     let index = slots.and_then(|slots| slots.index_of(member.disk));
     match PieceId::parse(chunk.0).zip(index) {
@@ -148,7 +154,7 @@ fn own_piece(slots: Option<&Slots>, chunk: ChunkId, member: Replica) -> ChunkId 
     }
 }
 
-/// Whether a chunk counts as stored if these members have their own pieces.
+/// Whether a chunk is durable if each of `members` has stored its share: a full replica, or its erasure-coded fragment.
 fn is_stored(place: &Place, slots: Option<&Slots>, members: &[Replica]) -> bool {
     let Some(slots) = slots else {
         return place.rule.holds(|it| members.contains(&it));

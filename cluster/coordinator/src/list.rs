@@ -8,8 +8,8 @@
 //! A common prefix is shown if it has a *witness*: a live key under the prefix, which is checked like any row. If the witness
 //! turns out to be deleted, the search continues after it.
 //!
-//! A listing of uploads is sparse: replicas omit the rows that mention no upload, open or ended. Such a row counts as absent, so
-//! it disagrees with any row that another replica sends.
+//! When multipart uploads are listed, replicas omit the rows that mention no upload, whether open or ended. If one replica omits
+//! a row that another sends, the two count as disagreeing.
 
 mod ask;
 mod compared;
@@ -41,9 +41,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// How many rows one answer may examine, whether or not they match.
+/// How many rows a node may examine for one list request, whether or not they match.
 const EXAMINE_LIMIT: u32 = 20_000;
-/// How many rows of a page are settled or read at once.
+/// How many keys of a page are read individually at the same time. A key needs such a read if its replicas' listings disagree.
 const READS_AT_ONCE: usize = 16;
 
 /// The bucket that a listing reads, and the time by which it should return a page.
@@ -147,7 +147,8 @@ impl Coordinator {
         }
     }
 
-    /// Resolves one name of a merged page into an entry, as consistently as a GET. Returns `None` if there is nothing to show.
+    /// Turns one key or common prefix that the replicas have reported into a listing entry. If the replicas disagree, reads the
+    /// keys involved, so that the entry is as consistent as a GET. Returns `None` if there is nothing to show.
     fn judge<'a>(
         &'a self,
         scope: ListScope,
@@ -189,7 +190,7 @@ impl Coordinator {
             return Ok(None);
         };
         if key.split().1.is_some() {
-            // Skip the row of an older version. Its key is listed separately.
+            // This row holds an older version of an object. Skip it: the object's key is listed from its main row.
             return Ok(None);
         }
         let found = match agreed(pages, shard, place, rows) {
@@ -230,7 +231,7 @@ impl Coordinator {
             }
         }
 
-        // No majority agrees on any witness, so read each one.
+        // No majority agrees on any of the keys that were offered as proof, so read each key to see whether it exists.
         let mut first_dead = None;
         for (witness, _) in distinct {
             let found = self.read_found(bucket, query.what, witness.clone()).await?;
@@ -259,7 +260,7 @@ impl Coordinator {
         Ok(!page.entries.is_empty())
     }
 
-    /// Reads the current, settled value of one row.
+    /// Reads one row as consistently as a GET, and returns what a listing needs of it.
     async fn read_found(
         &self,
         bucket: BucketRef,
@@ -290,11 +291,12 @@ fn append(entries: &mut Vec<Listed>, listed: Option<Listed>) {
     }
 }
 
-/// The entry for a name that is already resolved.
+/// Returns the listing entry for a key or common prefix on which a majority of the replicas already agrees.
 fn known(query: &ListQuery, name: String, candidate: Candidate) -> Option<Listed> {
     match candidate {
         Candidate::Live => Some(Listed::Prefix(name)),
-        // A name with a NUL is the row of an older version. Its key is listed separately.
+        // A name that contains a NUL belongs to a row that holds an older version of an object. Skip such rows: the object's key
+        // is listed from its main row.
         Candidate::Agreed(found) if !name.contains('\0') => listed(query, name, found),
         Candidate::Agreed(_) | Candidate::Row(_) | Candidate::Prefix(_) => None,
     }

@@ -1,7 +1,8 @@
 //! The total limit on memory for bodies on their way to or from clients (docs/internals/design/overload.md).
 //!
 //! One part of the budget is for the small buffers that every request has, and the rest is for chunks. A download that finds no
-//! memory continues one frame at a time. An upload queues for memory instead, because its object would keep tiny chunks for good.
+//! free memory continues in very small steps. An upload queues for memory instead, because small steps would leave its object
+//! stored in tiny chunks for ever.
 //!
 //! The queue always moves, whatever clients do. An upload holds no chunk while it waits in the queue. An upload whose client is
 //! slow stores its partly filled chunk, and so frees its memory. Memory that cannot be reclaimed like that is *pinned*, and only
@@ -22,8 +23,8 @@ const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
 /// The cap on the small buffers of all requests: 128 KiB for each of the 1,024 requests that a gateway admits.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
-/// The memory that each upload reserves for bytes that wait for their MD5. With few uploads, each may use a larger share of the
-/// read-ahead pool.
+/// The memory that each upload reserves for bytes that wait for their MD5. With few uploads, each may use more, because they
+/// split all the memory that is set aside for this purpose.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub(super) struct MemoryBudget {
@@ -33,8 +34,8 @@ pub(super) struct MemoryBudget {
     chunks: Pool,
     /// Limits how much of `chunks` is pinned, that is, held for as long as a slow client or peer takes.
     pinned: Pool,
-    /// A fallback for erasure decoding when `chunks` is exhausted. It always comes free, because decoding waits only for nodes,
-    /// never for clients.
+    /// A fallback for erasure decoding when `chunks` is exhausted. Waiting for this memory is safe: its holders release it soon,
+    /// because decoding waits only for nodes, never for clients.
     decoding: Pool,
     /// How many uploads are waiting for memory from `chunks`.
     waiting: watch::Sender<usize>,
@@ -102,8 +103,8 @@ impl MemoryBudget {
     }
 
     /// Reserves memory for an upload to receive bytes faster than its MD5 is computed. Returns `None` if too many uploads do so
-    /// already. Also returns `None` if memory for chunks is scarce, because the upload would only hold more while it waits for
-    /// that.
+    /// already. Also returns `None` if memory for chunks is scarce, because the upload would only buffer more bytes while it
+    /// waits for a chunk's memory.
     pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
         if self.chunks.free_eighths() < 2 {
             return None;
@@ -112,14 +113,16 @@ impl MemoryBudget {
         Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }
 
-    /// Reserves up to `wanted` bytes for a download, without waiting. A smaller reservation is always a whole number of frames.
+    /// Reserves up to `wanted` bytes for a download, without waiting. A smaller reservation is always a whole number of frames
+    /// (the blocks in which chunks are encrypted).
     pub(super) fn reserve_piece(&self, wanted: usize) -> Reservation {
         let bytes = wanted.min(match self.chunks.free_eighths() {
             4.. => wanted,
             3 => MEDIUM_BUFFER_BYTES,
             _ => SMALL_BUFFER_BYTES,
         });
-        // Leave the last quarter of the pinned memory to uploads that have to pin their chunks.
+        // A download's memory counts as pinned, because it cannot be reclaimed from a slow client. Leave the last quarter of the
+        // allowance for pinned memory to the uploads that need it too.
         if self.pinned.free_eighths() >= 2
             && let permits @ [Some(_), Some(_)] =
                 [&self.pinned, &self.chunks].map(|pool| pool.try_take(footprint(bytes)))
@@ -159,7 +162,8 @@ impl MemoryBudget {
     pub(super) async fn reserve_chunk(&self, demand: &ChunkDemand) -> Reservation {
         let pace = demand.pace.unwrap_or(SMALL_BUFFER_BYTES);
         let bytes = demand.fit(pace.min(MEDIUM_BUFFER_BYTES));
-        // Wait for no more than the memory that cannot be pinned. Only that is sure to come free if clients stall.
+        // Stalled clients can hold up to `self.pinned.bytes` of the pool indefinitely. Cap the request at the rest of the pool,
+        // so that the wait is sure to end.
         let cost = demand
             .cost(bytes)
             .min(self.chunks.bytes - self.pinned.bytes);
@@ -181,7 +185,7 @@ impl MemoryBudget {
 
 impl Coordinator {
     /// Reserves memory for a buffer that a slow peer may take long to fill. Returns `None` if too little is free now. A request
-    /// for at most one frame is always granted.
+    /// for at most `SMALLEST_BUFFER_BYTES` is always granted.
     #[must_use]
     pub fn try_reserve_buffer(&self, bytes: usize) -> Option<Reservation> {
         let memory = self.inner.memory.reserve_piece(bytes);

@@ -108,12 +108,12 @@ pub(crate) fn copy_linked(bytes: u64) {
     counter!(COPY_LINKED_BYTES).increment(bytes);
 }
 
-/// Counts bytes that a copy has read and stored again, because it could not link them.
+/// Counts bytes that an object copy had to read and store again, because it could not share them with its source.
 pub fn copy_moved(reason: MoveReason, bytes: u64) {
     counter!(COPY_MOVED_BYTES, "reason" => reason.name()).increment(bytes);
 }
 
-/// Counts bytes that a linked copy has read only to compute its ETag and checksum.
+/// Counts bytes that an object copy shares with its source, but still had to read to compute its ETag and checksum.
 pub fn copy_hashed(bytes: u64) {
     counter!(COPY_HASHED_BYTES).increment(bytes);
 }
@@ -122,7 +122,7 @@ pub(crate) fn degraded_read() {
     counter!(DEGRADED_READS).increment(1);
 }
 
-/// Publishes the number of undelivered hints.
+/// Publishes how many rows and chunks replicas have missed and not yet received.
 #[allow(
     clippy::cast_precision_loss,
     reason = "a gauge is a float, and hints are bounded far below 2^53"

@@ -42,8 +42,9 @@ impl FeedSurvey {
             .unwrap_or(self.began_ms)
     }
 
-    /// Returns a time up to which the bucket's feed is complete: every change acknowledged before it had been published when the
-    /// survey ended. Returns `None` if a shard had no majority.
+    /// Returns a time up to which the bucket's change feed is complete. Every change that was acknowledged before that time had
+    /// been published when the disks' reports were collected. Returns `None` if, for some shard, no majority of the replicas has
+    /// reported.
     #[must_use]
     pub fn published_before_ms(&self, bucket: BucketRef) -> Option<u64> {
         let places = places_of(bucket, &self.view);
@@ -77,8 +78,10 @@ impl FeedSurvey {
         found
     }
 
-    /// Returns the latest time before which some majority of the partition has no unpublished event. Any majority will do,
-    /// because each includes a replica that holds a successful write's event until it is published.
+    /// Returns the latest time T such that a majority of the partition's replicas has no unpublished change event older than T.
+    ///
+    /// Any majority will do. A successful write stores its event on a majority until the event is published, and any two
+    /// majorities share a replica.
     fn clear_before_ms(&self, bucket: BucketId, place: &Place) -> Option<u64> {
         let of_disk = |disk| {
             let said = self
@@ -149,10 +152,9 @@ impl Coordinator {
         })
     }
 
-    /// Removes a key's events up to and including `published` from its outbox.
+    /// Removes the events up to and including `published` from a key's outbox, where change events wait to be published.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn clear_outbox(
         &self,

@@ -1,7 +1,8 @@
 //! Tells repair and garbage collection whether a chunk is still in use by its owner: the write or upload that stored it.
 //!
-//! A job on a node knows a chunk's owner (bucket, key, operation or upload) and the key's partition, but not the bucket's record,
-//! so it reads in whatever generation the replicas report. It serves no client, so the bucket's rules do not apply.
+//! Every read must carry the bucket's generation (the version of its settings). A background job on a node knows only the chunk's
+//! owner and the key's partition, not the bucket's settings. So it uses whichever generation the replicas report. That is safe
+//! because the job serves no client, so the settings do not apply to it.
 
 mod search;
 
@@ -14,26 +15,27 @@ use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
-/// How many times a job tries to find a bucket's current generation while that keeps rising.
+/// How many times a job asks the replicas for a bucket's generation (the version of its settings), if they keep reporting a newer
+/// one.
 const GENERATIONS_MAX: usize = 4;
 
-/// Which chunks an owner still refers to.
+/// Which chunks of an owner (the write or upload that stored them) are still in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owned {
     /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
-    /// The owner is an open upload, or a rewrite still needs its body, so any of its chunks may be in use.
+    /// Any of the owner's chunks may be in use. The owner is a multipart upload in progress, or its body is involved in an
+    /// unfinished rewrite, which changes how an object is stored.
     OpenUpload,
     /// Nothing refers to the owner: its object was replaced or removed, or has not been written (yet).
     Nothing,
 }
 
 impl Coordinator {
-    /// Returns a reference to a row's bucket, with the newest generation that the row's replicas report. `held` is the generation
-    /// to try first.
+    /// Returns a reference to a row's bucket, with the newest generation (version of the bucket's settings) that the row's
+    /// replicas report. `held` is the generation to try first.
     ///
-    /// # Errors
-    /// If no replica answers, or the generation keeps changing.
+    /// # Errors If no replica answers, or the generation keeps changing.
     #[boxed]
     pub async fn bucket_of_row(
         &self,
@@ -52,11 +54,10 @@ impl Coordinator {
         Err(ReadError::BucketChanged)
     }
 
-    /// Returns which of an owner's chunks are still in use, by a linearizable read of its key. `held` is the bucket generation to
-    /// try first.
+    /// Returns which of the chunks that `owner` (a write or upload) has stored are still in use. Finds out with a linearizable
+    /// read of the object's key. `held` is the caller's best guess at the bucket's generation (the version of its settings).
     ///
-    /// # Errors
-    /// If the read fails.
+    /// # Errors If the read fails.
     #[boxed]
     pub async fn owned(&self, owner: &ChunkOwner, held: Generation) -> Result<Owned, ReadError> {
         let row = RowKey::object(owner.bucket, owner.key.clone());
@@ -101,11 +102,10 @@ impl Coordinator {
         Ok(self.all_chunks(&head.body).await?.find(|it| it.id == chunk))
     }
 
-    /// Returns, for each of `owners`, which of its chunks are in use by the key's value `state` or by an older version. Searches
-    /// the key's versions only once for all owners.
+    /// For each write or upload in `owners`, returns which of its chunks are still used by some version of `key`. `state` is the
+    /// key's current value. Searches the key's versions only once for all owners.
     ///
-    /// # Errors
-    /// If fetching a body's chunk list or listing the key's versions fails.
+    /// # Errors If fetching a body's chunk list or listing the key's versions fails.
     #[boxed]
     pub async fn named_by(
         &self,
@@ -138,8 +138,8 @@ impl Coordinator {
 
         // Search the key's versions for the remaining owners.
         for (owner, id) in self.versions_of(bucket, key, &sought).await? {
-            // Read the key before the row. The version may be in the key by now, and it is copied to its row before it leaves the
-            // key, so this order cannot miss it.
+            // The version is either in the key's main row, if it is the newest by now, or in a row of its own. Read the main row
+            // first. A version is copied to its own row before it leaves the main row, so this order cannot miss it.
             let mut owned = self.named_by_row(bucket, key.clone(), &owner).await?;
             if owned == Owned::Nothing {
                 owned = self.named_by_row(bucket, key.row_of(id), &owner).await?;
@@ -147,8 +147,8 @@ impl Coordinator {
             named.insert(owner, owned);
         }
 
-        // A rewrite may have swapped a version's body during the search. The key then still protects the old body, so read it
-        // again.
+        // A background rewrite may have replaced a version's body during the search. The old body must then be kept for a while,
+        // and the key's value says so. Read the key again before reporting any owner as unused.
         sought.retain(|owner| named.get(owner) == Some(&Owned::Nothing));
         if !sought.is_empty() {
             let row = RowKey::object(bucket.id, key.clone());

@@ -1,4 +1,4 @@
-//! Lists the parts of an open upload in ascending order, each as consistent as a read of its register.
+//! Lists the parts of an open multipart upload in ascending order. Each entry is as consistent as a quorum read of that part.
 
 use super::retry_budget::RetryBudget;
 use super::{BucketRef, Coordinator, ListedPart, ReadError, UploadRef};
@@ -16,7 +16,7 @@ use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashSet};
 use tokio::time::{Instant, timeout_at};
 
-/// The most rows in one answer.
+/// The most parts that a replica returns in one response.
 const ROWS_PER_ANSWER: u32 = 500;
 const READS_AT_ONCE: usize = 16;
 

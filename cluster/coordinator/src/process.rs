@@ -59,7 +59,8 @@ impl Coordinator {
             all.extend(reply.gateways);
         }
 
-        // Drop revoked processes, and keep only the newest report of each other one.
+        // Drop the reports of processes whose access to the cluster was revoked. For each remaining process, keep only its newest
+        // report.
         all.retain(|it| {
             layout
                 .as_ref()

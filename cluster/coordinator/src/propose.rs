@@ -1,5 +1,5 @@
-//! One operation on one register: Prepare, decide, Accept, and repeat until there is an answer
-//! (docs/internals/design/register.md).
+//! Changes one register (a key's replicated value) with Paxos. Each attempt sends a Prepare, decides on the new value, and sends
+//! it in an Accept. Attempts repeat until there is an outcome (docs/internals/design/register.md).
 //!
 //! The `Proposer` state machine in `ring` decides what the client may be told. This module sends its messages, and feeds it the
 //! replies.
@@ -41,7 +41,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use unresolved::UnresolvedAccepts;
 
-/// How long to wait for the last answers when the others already suggest what to do.
+/// How long to wait for the slowest replicas, once the other replicas' responses are enough to continue.
 pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// The callback that decides how to change a register's value. It is a trait object, so that the proposal code is compiled once
@@ -148,7 +148,8 @@ impl Coordinator {
                 Err(failure) => failure,
             };
 
-            // If the bucket has changed in a way that does not affect this write, continue under its new generation.
+            // Replicas refuse a write if the bucket's settings have changed since it began. If the change does not affect this
+            // write, retry with the new generation (version) of the settings.
             let is_stale = failure
                 .why
                 .is_some_and(|it| it.reason == Reason::Generation);
@@ -166,8 +167,8 @@ impl Coordinator {
         };
 
         if matches!(outcome, Err(WriteError::OutcomeUnknown(_))) {
-            // The write may have reached only a minority, and a repair could make it visible weeks later. So settle the row soon,
-            // no matter which replicas missed the Accept.
+            // The write may have reached only a minority, and a repair could make it visible weeks later. So check the row again
+            // soon and force a decision, no matter which replicas missed the Accept.
             self.recheck_later(bucket, row);
         }
         outcome
@@ -213,9 +214,11 @@ struct Proposal<'a, S> {
     operation: &'a OperationContext,
     place: Place,
     proposer: Proposer<Bytes>,
-    /// The fixed decision of an identity round, which writes the existing value again unchanged. `None` for a normal operation.
+    /// Set if this proposal only writes the existing value again unchanged (an *identity round*). This decision is then used
+    /// instead of calling the operation's callback. `None` for a normal operation.
     identity: Option<Decision>,
-    /// The birth bound that an identity round sends with its Prepare. Replicas then refuse operations that began before it.
+    /// A cutoff time to send with the Prepare. Replicas then refuse all operations that began before that time. It is set only
+    /// when garbage collection writes the existing value again.
     bound: Option<Timestamp>,
     pending: PendingOutcome<S>,
     /// The new values that earlier attempts have sent. A later attempt may find that one of them was applied after all.
@@ -231,15 +234,16 @@ struct Proposal<'a, S> {
     needs_room: bool,
     /// The remaining answers to the Prepare, after a majority has promised.
     late: Option<Answers<PrepareReply>>,
-    /// Rows that must be written before the new value.
+    /// The rows of the key's older versions that must be written before the key's new value.
     rows: Vec<RowWrite>,
-    /// Rows that must be read before the next decision.
+    /// The rows of the key's older versions that must be read before the operation can decide.
     wanted: Vec<RowRead>,
     lookups: Lookups,
-    /// Whether any attempt has read rows.
+    /// Whether any attempt has read rows of the key's older versions.
     has_read_rows: bool,
     unresolved: UnresolvedAccepts,
-    /// How far back the last value seen remembers operations: it has a record of each one that was applied above this ballot.
+    /// How far back the history in the last value seen reaches. Each value lists the latest operations that changed it, and that
+    /// list is complete for all ballots above this one.
     since: Ballot,
     /// How many attempts have failed.
     retries: u32,
@@ -307,8 +311,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         }
     }
 
-    /// Returns until when to wait for the answers to a Prepare or Accept. If the operation's own deadline is near, it cuts the
-    /// wait short, unless a slow link is the cause.
+    /// Returns the deadline for the responses to a Prepare or Accept. If the operation's own deadline is near, returns that,
+    /// unless the replicas are behind a slow network link.
     fn attempt_deadline(&self) -> Instant {
         let deadline = self.budget.deadline();
         let is_near = deadline < Instant::now() + self.coordinator.inner.options.call_timeout;
@@ -334,7 +338,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         self.remember_sent_value();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
-        // A damaged replica may demand the highest possible time, which no ballot can exceed.
+        // The last condition is an exception: a damaged replica may demand a ballot above `Timestamp::MAX`, and no such ballot
+        // exists.
         invariant!(
             self.proposer.first_accept().is_none()
                 || ballot > self.proposer.ballot()
@@ -400,8 +405,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                 Some(encoded) => break self.accept(value, encoded, &mut reached).await,
                 None => {
                     if !self.pass_over().await {
-                        // The inline body is unavailable, so this attempt sends no Accept. The proposer may have recorded one
-                        // already, which is safe: at worst, it reports the outcome as unknown.
+                        // The inline body is unavailable, so this attempt sends no Accept. The proposer may already count the
+                        // Accept as sent, which is safe: at worst, it reports the outcome as unknown.
                         break self.proposer.abandon();
                     }
                 }
@@ -409,7 +414,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         };
 
         match step {
-            // This attempt has only got the existing value chosen. The next attempt writes the new value on top of it.
+            // This attempt has only made sure that a majority holds the existing value. Retry, so that the next attempt writes
+            // the new value on top of it.
             Step::Done(Outcome::Settled(past)) if settles_first => {
                 Err(self.attempt_error(Step::Retry { past, why: None }, &reached))
             }
@@ -418,8 +424,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         }
     }
 
-    /// Finds out the time by the replicas' clocks, if the operation may date or expire an object. Fails the attempt if no
-    /// majority reports its time.
+    /// Finds out the time by the replicas' clocks, if the operation may set an object's date or check its expiry. Fails the
+    /// attempt if no majority reports its time.
     async fn read_clocks(&mut self, reached: &Reachability) -> Result<(), AttemptError> {
         if self.identity.is_some() || self.row.bucket == BucketId::SYSTEM {
             return Ok(());
@@ -434,7 +440,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         Ok(())
     }
 
-    /// Switches to the newest layout. This is safe between attempts: each has its own ballot, and counts votes in only one epoch.
+    /// Switches to the newest layout. This is safe between attempts: each has its own ballot, and counts votes under only one
+    /// layout.
     fn refresh_place(&mut self) {
         let Some(view) = self.coordinator.view() else {
             return;

@@ -1,5 +1,5 @@
-//! Raises a bucket's generation (docs/internals/design/buckets.md). Afterwards, no request that was checked against an
-//! older generation can take effect.
+//! Tells a bucket's replicas its new *generation*, the version number of its settings (docs/internals/design/buckets.md).
+//! Afterwards, no request that was checked against older settings can take effect.
 
 use super::list::{claims_by_disk, places_of};
 use super::retry_budget::RetryBudget;
@@ -15,7 +15,7 @@ use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
-/// How many members of each partition must store a bucket's new generation.
+/// How many members of each partition must store a bucket's new generation (the version number of its settings).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Majority,
@@ -23,10 +23,10 @@ pub(super) enum Reach {
 }
 
 impl Coordinator {
-    /// Stores `generation` durably on a majority of each of the bucket's partitions, with one request per disk.
+    /// Stores `generation`, the new version number of the bucket's settings, durably on a majority of each of the bucket's
+    /// partitions, with one request per disk.
     ///
-    /// # Errors
-    /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
+    /// # Errors [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
         self.raise_on(bucket, generation, Reach::Majority).await

@@ -35,7 +35,8 @@ const STRAGGLER: Duration = Duration::from_millis(250);
 enum BodyFrom {
     Nobody,
     Nearest,
-    /// Every replica. This is for slow links, where a busy row would change again before a second request for its body arrived.
+    /// Every replica. This avoids a second request for the body. Over a slow network link, a frequently written row would change
+    /// again before that request arrived.
     All,
 }
 
@@ -46,7 +47,7 @@ enum ReadOutcome {
     Split,
     /// No majority answered. Contains the errors of the calls.
     Impossible(String),
-    /// No majority agreed, and a replica refused because it knows another layout or bucket generation.
+    /// No majority agreed, and a replica refused because it knows a different version of the layout or of the bucket's settings.
     Refused(Refusal),
 }
 
@@ -134,7 +135,8 @@ impl ReadReplies {
         };
     }
 
-    /// Whether the agreed value may have an inline body, and the one replica that was asked for it has not sent its row.
+    /// Whether to keep waiting for the inline body although a majority agrees. That is so if the row exists, only the nearest
+    /// replica was asked for the body, and that replica has not sent its row yet.
     fn awaits_body(&self, agreed: Ballot, senders: BodySenders) -> bool {
         let has_no_row = |replica| self.rows.iter().all(|row| row.from != replica);
         senders.choice == BodyFrom::Nearest
@@ -149,7 +151,8 @@ impl ReadReplies {
         } else if let Some(refusal) = self.first_refusal {
             ReadOutcome::Refused(refusal)
         } else if self.reader.has_majority_answered() {
-            // A majority answered but disagrees, and the remaining replicas are too slow. Settle without them.
+            // A majority answered but disagrees, and the remaining replicas are too slow. Report the disagreement, so that the
+            // caller resolves it without them.
             ReadOutcome::Split
         } else {
             ReadOutcome::Impossible(self.errors.join("; "))
@@ -240,7 +243,8 @@ impl Coordinator {
                     }
                     self.pause(20).await;
                 }
-                // Replicas usually disagree because a write is in flight. Let it finish, because settling would only delay it.
+                // Replicas usually disagree because a write is in flight. Let it finish, because forcing agreement with a write
+                // of our own would only delay it.
                 ReadOutcome::Split if !has_split => {
                     has_split = true;
                     self.pause(10).await;
@@ -259,7 +263,8 @@ impl Coordinator {
                 }
             }
 
-            // Record the answers only now, so that the time spent acting on them does not count as the replicas' silence.
+            // The retry budget gives up if the replicas stay silent for too long. Restart that timer only now, so that the time
+            // spent handling their responses does not count as silence.
             if is_answered {
                 self.end_attempt(&mut budget);
                 budget.note_answers();
@@ -367,7 +372,8 @@ impl Coordinator {
                 arrived => Ok(arrived),
             };
             let Ok(answer) = answer else {
-                // If all links are congested, keep waiting for the body. A second copy would only add to the congestion.
+                // If the network links to all replicas are congested, keep waiting for the body. Requesting it from a second
+                // replica would only add to the congestion.
                 if body_deadline.is_some()
                     && until < deadline
                     && self.has_only_congested_links(place, senders.nearest)
@@ -379,7 +385,8 @@ impl Coordinator {
             };
             let Some((from, reply)) = answer else { break };
 
-            // Do not time a body after `body_due`. It may have arrived long ago, while we waited for a late replica.
+            // Record the body's latency only before `body_due`. After that, the measurement is unreliable: the body may have
+            // arrived long ago, while we waited for a late replica.
             if let Ok((ReadReply::Row { .. }, body)) = &reply
                 && !body.is_empty()
                 && Instant::now() < body_due
@@ -394,7 +401,8 @@ impl Coordinator {
                 }
                 Reading::Agreed(_) | Reading::Split | Reading::Impossible => break,
                 Reading::Wait => {
-                    // A majority that disagrees can settle the row by itself, so a paused replica must not hold it up.
+                    // A majority has responded but disagrees. Those replicas are enough to resolve the disagreement, so wait only
+                    // briefly for the others, which may hang.
                     if replies.reader.has_majority_answered() {
                         deadline = deadline.min(Instant::now() + STRAGGLER);
                     }
@@ -404,7 +412,7 @@ impl Coordinator {
         replies
     }
 
-    /// Whether the link to `asked` is congested, and no replica that answers has a clear one.
+    /// Whether the network link to `asked` is congested, and every other replica is either congested too or not responding.
     fn has_only_congested_links(&self, place: &Place, asked: Option<Replica>) -> bool {
         place.recipients().into_iter().all(|(replica, node)| {
             self.inner.transport.is_congested(node, Lane::Metadata)
@@ -446,7 +454,8 @@ impl Coordinator {
                     match Box::pin(fetch).await {
                         Some(found) => body = found,
                         None => {
-                            // The damage log is about object versions, and Ringfort's internal buckets hold none.
+                            // Report the damage, unless the row is in one of Ringfort's internal buckets. The damage log lists
+                            // only clients' object versions.
                             if damaged.is_some() && !row.bucket.may_use_reserve() {
                                 self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
                             }

@@ -1,8 +1,8 @@
 //! Read repair: when a read finds a replica that is behind, sends it the majority's value (docs/internals/design/repair.md).
 //!
 //! Repairs run in the background and are bounded: excess work is left to the next reader. A repair first *replays* the original
-//! Accept, at its original ballot. If the replica no longer takes such a low ballot, an identity round writes the same value
-//! again at a new one.
+//! Accept, at its original ballot. If the replica no longer takes such a low ballot, the repair writes the same value again at a
+//! new ballot.
 
 use super::fanout::Answers;
 use super::view::Place;
@@ -24,14 +24,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tracing::debug;
 
-/// How long a write that only a minority holds gets to finish by itself, before a repair settles the row.
+/// How long a write that only a minority holds gets to finish by itself, before a repair forces the replicas to agree on the row.
 const IN_FLIGHT: Duration = Duration::from_secs(2);
 /// How long a repair waits after a replica has refused it. The usual cause is a newer write, which updates the replica anyway.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
 /// How many rows may wait for a recheck. Any more are left to the next reader.
 const RECHECKS_MAX: usize = 1_000;
 
-/// The rows that wait to be checked again shortly. A row waits at most once at a time.
+/// The rows that wait to be checked again shortly. Each row is queued at most once.
 #[derive(Default)]
 pub(super) struct RecheckQueue {
     rows: Mutex<HashSet<RowKey>>,
@@ -73,9 +73,11 @@ impl RepairRound {
         }
     }
 
-    /// Takes in the answers that have arrived, and returns whether all replicas have answered and none is behind or ahead.
-    /// `newcomers`, the new members of a moving partition, may be behind. They copy everything anyway, and until then every read
-    /// would trigger a repair.
+    /// Processes the responses that have arrived, and returns whether no repair is needed: all replicas have responded, and none
+    /// is behind or ahead.
+    ///
+    /// `newcomers` are the disks to which the partition is being moved. They may be behind, because they are about to copy all
+    /// rows anyway. Otherwise every read during the move would trigger a repair.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
         while let Some((from, reply)) = self.answers.ready() {
             self.take_in(from, reply);
@@ -91,8 +93,8 @@ impl RepairRound {
 struct Survey {
     reader: Reader,
     highest: Ballot,
-    /// The bucket's newer generation, if the bucket has changed or been deleted. A request with an older generation must then
-    /// leave the bucket's rows alone.
+    /// Set if a replica knows a newer generation (version of the bucket's settings) than the request, because the bucket has been
+    /// changed or deleted. The request must then leave the bucket's rows alone.
     newer_generation: Option<Generation>,
 }
 
@@ -111,14 +113,15 @@ impl Survey {
 enum ReplayOutcome {
     /// Every replica that answers has the value now, or a newer write has replaced it.
     Taken,
-    /// A replica demands a ballot above this one. The ballot is zero if instead the value could not be fetched from its holder.
+    /// The value must be written again at a ballot above this one, because a replica refused the original ballot. Also used, with
+    /// a zero ballot, if the value could not be fetched.
     Refused(Ballot),
     /// A replica's disk is too full for the value, so a higher ballot would not help.
     NoRoom,
 }
 
 impl Coordinator {
-    /// Awaits the stragglers of an agreed read and repairs lagging replicas.
+    /// After a read has found a majority, waits in the background for the remaining replicas, and repairs those that are behind.
     pub(super) fn repair_later(
         &self,
         bucket: BucketRef,
@@ -158,7 +161,8 @@ impl Coordinator {
         });
     }
 
-    /// Rechecks the row once a write in flight has had time to finish, and settles what is undecided.
+    /// Checks the row again in the background, once a write in flight has had time to finish. If that write has still reached
+    /// only a minority, makes the replicas agree on one value.
     pub(super) fn recheck_later(&self, bucket: BucketRef, row: &RowKey) {
         if !self.inner.rechecks.begin(row) {
             return;
@@ -242,10 +246,10 @@ impl Coordinator {
         Some((place, survey))
     }
 
-    /// Reads a row from all its replicas, and repairs those that lag. If a write is undecided, gets a value chosen instead.
+    /// Reads a row from all its replicas, and repairs those that lag. If the newest write has reached only a minority, runs a
+    /// Paxos round instead, so that a majority agrees on one value.
     ///
-    /// # Errors
-    /// If the replicas do not answer: try again later.
+    /// # Errors If the replicas do not answer: try again later.
     #[boxed]
     pub async fn repair_row(
         &self,
@@ -259,8 +263,9 @@ impl Coordinator {
             if bucket.partition.is_none() {
                 return Ok(RepairOutcome::Whole);
             }
-            // Only a node's own jobs name a partition. They can adopt the newer generation, because they do not track buckets,
-            // and serve no request that was checked against the older one.
+            // The bucket's settings have a newer generation (version). `bucket.partition` is set, so the caller is a node's
+            // background job. Such a job can simply adopt the newer generation: it does not track buckets, and serves no request
+            // that was checked against the old settings.
             bucket.generation = newer;
             (place, survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
             if survey.newer_generation.is_some() {
@@ -269,8 +274,8 @@ impl Coordinator {
         }
 
         match survey.reader.reading() {
-            // A write reached only a minority. Decide it now, so that it cannot surface weeks later. Force a rewrite: if the
-            // majority that promises does not include that minority, the row would look settled already.
+            // A write has reached only a minority. Decide its outcome now, so that it cannot surface weeks later. Pass `true` to
+            // force a write at a new ballot. Without it, the round might hear only from the replicas that agree, and do nothing.
             Reading::Agreed(agreed) if survey.highest > agreed => {
                 self.rewrite(bucket, row, true).await?;
                 Ok(RepairOutcome::Whole)
@@ -287,10 +292,10 @@ impl Coordinator {
     }
 
     /// Writes a row again unchanged on all its replicas, to repair one that can no longer read the inline body. Resending the
-    /// original Accept would not help, because that replica already has the ballot. `held` is the bucket generation to try first.
+    /// original Accept would not help, because that replica already has the ballot. `held` is the caller's best guess at the
+    /// bucket's generation (the version of its settings).
     ///
-    /// # Errors
-    /// If no majority answers, or no replica that answers can read the body: try again later.
+    /// # Errors If no majority answers, or no replica that answers can read the body: try again later.
     #[boxed]
     pub async fn rewrite_row(
         &self,
@@ -303,7 +308,8 @@ impl Coordinator {
         Ok(self.rewrite(bucket, row, true).await?)
     }
 
-    /// A generation newer than `bucket`'s, if any replica of the row reports one.
+    /// Returns the bucket's generation (the version of its settings), if any replica of the row reports a newer one than `bucket`
+    /// has.
     pub(super) async fn newer_generation(
         &self,
         bucket: BucketRef,
@@ -371,8 +377,10 @@ impl Coordinator {
         }
     }
 
-    /// Rewrites a row above the ballot that a replica demands. A replica whose clock ran ahead before it restarted would
-    /// otherwise refuse everything until that time, leaving the row one copy short.
+    /// Writes a row's value again at a ballot above `past`, for a replica that refuses lower ballots.
+    ///
+    /// That happens if the replica's clock ran ahead before a restart. Without this write, the replica would refuse the row until
+    /// real time caught up, and the row would be one replica short.
     async fn rewrite_past(
         &self,
         bucket: BucketRef,

@@ -12,7 +12,7 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 /// Whether requests can be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// Whether every standard partition has a majority of replicas that serve.
+    /// Whether every partition for metadata or `STANDARD` chunks has a majority of its replicas available.
     pub is_ready: bool,
     /// Whether a load balancer should send requests here. This stays true if some partitions are down for all gateways alike.
     pub takes_traffic: bool,
@@ -33,13 +33,13 @@ impl Readiness {
 /// What one round of pings has shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outage {
-    /// Every standard partition has a quorum.
+    /// Every partition for metadata or `STANDARD` chunks has a quorum.
     None,
     /// Some partitions lack a quorum, for everyone.
     Shared,
     /// Some partitions lack a quorum only because this gateway cannot reach nodes that are up.
     Local,
-    /// The catalog lacks a quorum, so no request can be authenticated.
+    /// The partition that holds the buckets and access keys lacks a quorum, so no request can be authenticated.
     Catalog,
 }
 
@@ -60,7 +60,8 @@ impl TrafficGate {
         let has_settled = now >= since + SETTLES_WITHIN;
         let is_open = match outage {
             Outage::None => true,
-            // Wait before starting to take traffic: when a whole cluster starts, the other nodes are about to answer.
+            // A gateway that already takes traffic keeps doing so. Any other gateway waits a little first: if the whole cluster
+            // is starting, the missing nodes are about to respond.
             Outage::Shared => self.was_open || has_settled,
             Outage::Local => self.was_open && !has_settled,
             Outage::Catalog => false,

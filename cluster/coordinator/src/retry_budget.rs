@@ -69,8 +69,8 @@ impl Coordinator {
         let now = Instant::now();
         let took = now - std::mem::replace(&mut budget.attempt_began, now);
         let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
-        // Only a slow transfer can outlast three call timeouts. It counts even if its connection has broken since, and so no
-        // longer looks congested.
+        // An attempt that took more than three call timeouts must have been a slow transfer. Extend the deadline for it even if
+        // no link looks congested now, because its connection may have broken since.
         let was_transfer = took > 3 * self.inner.options.call_timeout;
         if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
             budget.deadline += lost;
@@ -119,7 +119,8 @@ mod tests {
         assert!(budget.allows(WAIT));
     }
 
-    /// A connection that is lost late in an operation gets as long to recover as one that is lost early.
+    /// Each response restarts the timeout for unreachable replicas. So a connection that is lost late in an operation gets as
+    /// long to recover as one that is lost early.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {
         let mut budget = budget();

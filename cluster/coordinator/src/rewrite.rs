@@ -1,8 +1,8 @@
 //! Changes how a version is stored, without changing what clients see (docs/internals/design/rewrites.md).
 //!
 //! To replace a body: [open](Coordinator::open_rewrite) a rewrite, store the chunks under its id, read them back,
-//! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. A new wrapped key needs only the swap.
-//! Garbage collection finishes or undoes whatever a crash leaves between these steps.
+//! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. Re-encrypting only the body's data
+//! key needs just the swap. Garbage collection finishes or undoes whatever a crash leaves between these steps.
 
 mod release;
 mod relocate;
@@ -22,13 +22,13 @@ use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
-    /// Starts to rewrite a version, by opening an upload that clients cannot see. Returns the owner under which to store the new
-    /// chunks, or `None` if too many of this key's replaced bodies still wait to be released.
+    /// Starts a rewrite, which stores an object version's body anew, by opening an upload that clients cannot see. Returns the
+    /// owner under which to store the new chunks. Returns `None` if earlier rewrites of this key have left too many old bodies
+    /// that cannot be deleted yet.
     ///
     /// With `needs_room`, fails at once if the disks are full, because they would refuse the final swap.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn open_rewrite(
         &self,
@@ -52,10 +52,10 @@ impl Coordinator {
         Ok(is_open.then_some(BodyOwner::Upload(id)))
     }
 
-    /// Keeps a rewrite from expiring. Returns `false` if it has ended.
+    /// Records that the rewrite of an object's body is still in progress, so that it does not expire. Returns `false` if the
+    /// rewrite has already ended.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn renew_rewrite(
         &self,
@@ -108,10 +108,10 @@ impl Coordinator {
         self.update_rewrites(bucket, key, &expire).await.map(drop)
     }
 
-    /// Whether a rewrite of a version was renewed within `age_ms`, by the replicas' clocks.
+    /// Whether some process is storing this version's body anew. Such a rewrite counts only if it was started or renewed within
+    /// the last `age_ms`, by the replicas' clocks.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn is_being_rewritten(
         &self,
@@ -179,8 +179,8 @@ impl Coordinator {
         }
     }
 
-    /// Calls `update` with the key's rewrites and the replicas' time in milliseconds, and writes the result if `update` returns
-    /// `true`. Returns whether it was written.
+    /// Calls `update` with the key's list of unfinished body rewrites and the replicas' time in milliseconds, and writes the
+    /// result if `update` returns `true`. Returns whether it was written.
     async fn update_rewrites(
         &self,
         bucket: BucketRef,

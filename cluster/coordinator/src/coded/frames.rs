@@ -1,4 +1,5 @@
-//! Decrypts a range of a chunk that has arrived in parts. Only a frame that spans parts is copied.
+//! Decrypts a range of a chunk that has arrived in several buffers. A chunk is encrypted in fixed-size blocks, called frames.
+//! Only a frame that is split between buffers has to be copied.
 
 use bytes::{Bytes, BytesMut};
 use ringfort_types::data_key::DataKey;
@@ -9,8 +10,8 @@ use std::ops::Range;
 
 const SEALED_FRAME: usize = sealed_len(FRAME_BYTES) as usize;
 
-/// Decrypts `parts`, and returns bytes `range` of the chunk's plaintext. Returns `None` unless the parts together are exactly the
-/// intact frames that hold the range.
+/// Decrypts `parts`, and returns bytes `range` of the chunk's plaintext. Returns `None` unless the concatenated parts are exactly
+/// the frames (blocks of ciphertext) that cover the range, and are undamaged.
 pub(crate) fn open_parts(
     key: &DataKey,
     chunk: &ChunkRef,

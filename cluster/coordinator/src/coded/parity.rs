@@ -18,7 +18,7 @@ const SAMPLE_BYTES: u32 = 4 << 10;
 
 impl Coordinator {
     /// Returns whether a sample of a chunk's parity decodes to its data. Returns `None` if the chunk is not erasure-coded, or if
-    /// too few fragments answer to leave one for comparison.
+    /// too few fragments can be read. The check needs one fragment more than decoding does.
     #[boxed]
     pub async fn check_parity(&self, chunk: ChunkRef) -> Option<bool> {
         let view = self.view()?;
@@ -35,7 +35,7 @@ impl Coordinator {
 
         let reads = reads.into_iter().map(|(replica, index, range)| async move {
             let id = piece_id(chunk.id, Held::Fragment(index));
-            // Ignore a fragment that is missing or damaged: sweeps and scrubs report those.
+            // Ignore a fragment that is missing or damaged. Other background checks report such fragments.
             let fetched = self.fetch_range(place, replica, id, range, false).await;
             Some((index, fetched.ok()?))
         });

@@ -1,7 +1,8 @@
-//! Carries out a [`ReadPlan`]: one attempt to read a range of a coded chunk.
+//! Carries out a [`ReadPlan`]: one attempt to read a range of an erasure-coded chunk.
 //!
-//! Only the assembled result can be verified, so a wrong result does not show which piece was bad. Each sender is then asked to
-//! check its own piece, and the next attempt avoids the damaged pieces.
+//! The read assembles its result from *pieces*, which are fragments or whole copies of the chunk. Only the assembled result can
+//! be verified, so a wrong result does not show which piece was bad. Each sender is then asked to check its own piece, and the
+//! next attempt avoids the damaged pieces.
 
 use super::read_plan::{ReadPlan, Source};
 use crate::fetch::{Cause, ChunkRead, FetchFailure};
@@ -25,21 +26,22 @@ use tracing::warn;
 /// What the earlier attempts of a read have found out.
 #[derive(Default)]
 pub(crate) struct KnownDamage {
-    /// Whether an attempt's result has failed verification. Later attempts then fetch pieces over TLS, and the nodes check them
-    /// against the disk's checksums.
+    /// Whether an attempt's result has failed verification. Later attempts then fetch the bytes over TLS, and the nodes check
+    /// them against the disk's checksums.
     has_seen_wrong_bytes: bool,
     pieces: Vec<(Replica, Held)>,
 }
 
 impl KnownDamage {
-    /// Returns how many pieces are known to be damaged. The read gets one extra attempt for each.
+    /// Returns how many fragments or whole copies of the chunk are known to be damaged. The read gets one extra attempt for each.
     pub(crate) fn count(&self) -> usize {
         self.pieces.len()
     }
 }
 
 impl Coordinator {
-    /// Makes one attempt to read and verify a range of an erasure-coded chunk. Adds the damaged pieces that it finds to `damage`.
+    /// Makes one attempt to read and verify a range of an erasure-coded chunk. Adds the damaged fragments or whole copies that it
+    /// finds to `damage`.
     pub(crate) async fn fetch_pieces(
         &self,
         place: &Place,
@@ -60,7 +62,8 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
-        // Prefer nearby parity to distant data only if decryption will verify the result, because parity can be wrong.
+        // Decoding from parity fragments in our own zone saves traffic between zones. But parity can be wrong, so prefer it only
+        // if decryption will verify the result. That is the case whenever the read bypasses TLS.
         if bypasses_tls {
             let view = &place.view;
             plan.prefer_near(|replica| view.node(replica).is_some_and(|it| view.is_far(it)));
@@ -97,8 +100,8 @@ impl Coordinator {
         }])
     }
 
-    /// Lists the pieces that the members may hold, except those known to be damaged. While the partition moves, old members come
-    /// first, because a new member may not have its fragment yet.
+    /// Lists the fragments and whole copies that the partition's disks may hold, except those known to be damaged. While the
+    /// partition is moving to other disks, the old disks come first, because a new disk may not have its fragment yet.
     fn sources(&self, place: &Place, slots: &Slots, damage: &KnownDamage) -> Vec<Source> {
         let health = &self.inner.health;
         let sources = slots.all().flat_map(|slot| {
@@ -117,8 +120,8 @@ impl Coordinator {
             .collect()
     }
 
-    /// Fetches pieces until the plan is complete, and then records hints for the members that lack their fragment. Returns any
-    /// extra memory that was reserved for decoding.
+    /// Sends the plan's requests until enough bytes have arrived. Then schedules a repair for each disk that turned out to lack
+    /// its fragment. Returns any extra memory that was reserved for decoding.
     async fn complete(
         &self,
         plan: &mut ReadPlan,
@@ -183,8 +186,8 @@ impl Coordinator {
         Ok(memory)
     }
 
-    /// Asks a member to check its piece. Returns the member and the piece if the piece is damaged, in which case the member
-    /// rebuilds it.
+    /// Asks the disk of `source` to verify its fragment or whole copy of `chunk`. If the data is damaged, the disk rebuilds it,
+    /// and this function returns the replica and what it holds.
     async fn find_damage(
         &self,
         place: &Place,

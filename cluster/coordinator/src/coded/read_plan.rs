@@ -1,4 +1,4 @@
-//! Decides which pieces to fetch for a range of an erasure-coded chunk, and puts the answers together. No IO.
+//! Decides which fragments or whole copies to fetch for a range of an erasure-coded chunk, and puts the answers together. No IO.
 //!
 //! The plan first asks for the data fragments that hold the range. If a fragment fails or is late, the plan decodes it from the
 //! same range of k other fragments. If too few are available, it looks for a whole copy of the chunk. Members that seem down or
@@ -14,7 +14,7 @@ use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
 use std::ops::Range;
 
-/// A member, and a piece of the chunk that it may hold: a fragment or a whole copy.
+/// A place to read from: one disk of the partition, and what that disk may hold of the chunk (a fragment or a whole copy).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
     pub(super) replica: Replica,
@@ -22,7 +22,7 @@ pub(super) struct Source {
     pub(super) is_suspect: bool,
 }
 
-/// A request for a byte range of one member's piece.
+/// A request for a byte range of the fragment or whole copy on one disk.
 pub(super) type Request = (Source, Range<u32>);
 /// A fragment's index, and a byte range within that fragment.
 type Segment = (u8, Range<u32>);
@@ -43,7 +43,7 @@ pub(super) struct ReadPlan {
     range: Range<u32>,
     /// The wanted range, split among the data fragments that hold it.
     segments: Vec<Segment>,
-    /// Where pieces can be fetched. If a fragment has several sources, the best comes first.
+    /// Where the chunk's fragments and whole copies can be fetched. If a fragment has several sources, the best comes first.
     sources: Vec<Source>,
     /// The indexes of fragments that the read skips in favour of nearer ones. Cleared as soon as a request fails or is late.
     avoided: Vec<u8>,
@@ -71,8 +71,8 @@ impl ReadPlan {
         }
     }
 
-    /// Changes the plan to read only one byte of each data fragment. That needs as many pieces as reading the whole chunk, so it
-    /// shows cheaply that the chunk is available.
+    /// Changes the plan to read only one byte of each data fragment. That needs as many fragments as reading the whole chunk, so
+    /// it shows cheaply that the chunk is available.
     pub(super) fn probe(&mut self) {
         self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
     }
@@ -164,7 +164,7 @@ impl ReadPlan {
         })
     }
 
-    /// The members that are late, and have still not answered.
+    /// Returns the replicas whose responses are overdue and have not arrived yet.
     pub(super) fn late(&self) -> impl Iterator<Item = Replica> {
         let late = self.requests.iter().filter(|it| it.1 == State::Late);
         late.map(|((source, _), _)| source.replica)
@@ -209,7 +209,8 @@ impl ReadPlan {
             .cloned()
             .partition(|(index, _)| source(*index).is_some());
 
-        // Decoding the lost segments takes the same range of k fragments, counting those that are already requested.
+        // Some wanted ranges cannot be read directly, and must be decoded. Decoding needs the same byte range from any k
+        // fragments. Fragments for which that range is already requested count towards the k.
         if let Some(gap) = lost.into_iter().map(|(_, range)| range).reduce(hull) {
             let (expected, others): (Vec<Segment>, Vec<Segment>) = self
                 .code
@@ -234,7 +235,7 @@ impl ReadPlan {
             .collect()
     }
 
-    /// Returns the best source for a piece, among the sources that have neither failed nor been late.
+    /// Returns the best source for the fragment or whole copy `held`, among the sources that have neither failed nor been late.
     fn source(&self, held: Held, allows_suspects: bool) -> Option<Source> {
         let mut usable = self.sources.iter().copied().filter(|source| {
             source.held == held
@@ -314,7 +315,8 @@ fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
     outer.start <= inner.start && inner.end <= outer.end
 }
 
-/// Given that `data` holds bytes `outer` of a piece, returns bytes `inner`. Returns `None` if `outer` does not cover `inner`.
+/// Given that `data` holds bytes `outer` of a fragment or chunk, returns bytes `inner`. Returns `None` if `outer` does not cover
+/// `inner`.
 fn cut(data: &Bytes, outer: &Range<u32>, inner: &Range<u32>) -> Option<Bytes> {
     covers(outer, inner).then(|| {
         data.slice((inner.start - outer.start) as usize..(inner.end - outer.start) as usize)
@@ -359,7 +361,8 @@ mod tests {
             .collect()
     }
 
-    /// Runs the plan against members that answer if `has` says so. The others fail, or stay silent.
+    /// Runs the plan against simulated disks. A disk returns its bytes if `has` is true for it. The other disks report a failure
+    /// or, with `are_silent`, never respond.
     fn run(
         mut plan: ReadPlan,
         are_silent: bool,

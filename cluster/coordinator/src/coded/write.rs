@@ -1,4 +1,4 @@
-//! Carries out a [`WritePlan`]: one attempt to store a chunk in a pool.
+//! Carries out a [`WritePlan`]: one attempt to store a chunk in an erasure-coded pool.
 
 use super::write_plan::{Holding, Member, WritePlan, WriteStep};
 use crate::chunks::{OutgoingChunk, StoreFailure};
@@ -20,8 +20,9 @@ use tokio::time::Instant;
 type Answer = (Holding, Result<StoreChunkReply, CallError>);
 
 impl Place {
-    /// Returns the piece of a chunk that the member in slot `index` stores permanently. That is normally its fragment. A small
-    /// chunk is not coded: a few members keep a whole copy, and the others nothing.
+    /// Returns what the disk at position `index` of an erasure-coded partition stores permanently for `chunk`. That is normally
+    /// fragment `index`. A small chunk is not split into fragments: a few disks keep a whole copy, and the result is `None` for
+    /// the others.
     pub(crate) fn own_piece(&self, slots: &Slots, chunk: ChunkId, index: u8) -> Option<Held> {
         let id = PieceId::parse(chunk.0)?;
         if id.piece() != Piece::Small {
@@ -34,7 +35,8 @@ impl Place {
 }
 
 impl Coordinator {
-    /// Whether enough members of a pool's partition are serving to store a chunk, if only as whole copies.
+    /// Whether enough disks of an erasure-coded partition are available to store a chunk. If too few are available for fragments
+    /// alone, the chunk may still be stored as whole copies.
     pub(crate) fn can_store_pieces(&self, place: &Place, slots: &Slots) -> bool {
         are_enough(slots, |it| self.inner.health.is_serving(&place.view, it))
     }
@@ -52,7 +54,8 @@ impl Coordinator {
             own: place.own_piece(slots, outgoing.chunk.id, slot.index),
             is_down: !self.inner.health.is_serving(&place.view, slot.replica),
         });
-        // Order the members differently for each chunk. Otherwise the first slots would get all the whole copies.
+        // If some disks are down, the first disks in this list get an extra whole copy of the chunk. Order the list differently
+        // for each chunk, so that those copies spread over all disks.
         let mut members: Vec<Member> = members.collect();
         members.sort_by_cached_key(|it| read_rank(outgoing.chunk.id.0, it.replica.disk));
         let rule = slots.clone();
@@ -94,7 +97,8 @@ impl Coordinator {
             let is_outdated =
                 matches!(&reply, Ok(StoreChunkReply::Refused(it)) if it.epoch > place.epoch);
             plan.handle_answer(holding, failure.record(holding.0, reply));
-            // The member knows a newer layout. Retry with that layout, which probably needs no whole copies.
+            // The disk knows a newer layout. Fail this attempt instead of making up for the refusal with whole copies of the
+            // chunk. The caller retries with the new layout, in which fragments are probably enough.
             if is_outdated {
                 return Err(failure);
             }
@@ -143,8 +147,8 @@ impl Coordinator {
         })
     }
 
-    /// Lets the remaining transfers of a stored chunk finish if memory allows. Records a hint for each member that ends up
-    /// without its piece, so that it is repaired later.
+    /// Lets the remaining transfers of an already durable chunk finish in the background, if memory allows. Schedules a repair
+    /// for each disk that ends up without its share of the chunk.
     fn finish_pieces(
         &self,
         mut plan: WritePlan<impl Fn(&[Holding]) -> bool + Send + 'static>,
@@ -171,7 +175,7 @@ impl Coordinator {
         });
     }
 
-    /// Whether chunks are slow to cross the link to any member.
+    /// Whether chunk transfers are congested on the network link to any node of the partition.
     pub(super) fn is_congested(&self, place: &Place) -> bool {
         let mut recipients = place.recipients().into_iter();
         recipients.any(|(_, node)| self.inner.transport.is_congested(node, Lane::Chunks))

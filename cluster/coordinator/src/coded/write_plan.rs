@@ -1,7 +1,7 @@
-//! Decides which pieces of a chunk go to which members, and when the chunk counts as stored. No IO.
+//! Decides what each member (disk) of an erasure-coded partition gets of a new chunk, and when the chunk counts as stored. No IO.
 //!
-//! Each member gets its own piece, normally a fragment. If the members that answer promptly cannot make the chunk durable that
-//! way, as few of them as possible also get a whole copy. Members that are known to be down are the last resort.
+//! Each member normally gets one fragment. If too few members respond promptly, their fragments alone do not make the chunk
+//! durable. Then as few of them as possible also get a whole copy. Members that are known to be down are the last resort.
 
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::Held;
@@ -11,14 +11,17 @@ pub(super) type Holding = (Replica, Held);
 
 pub(super) struct Member {
     pub(super) replica: Replica,
-    /// The piece that this member stores permanently. `None` for most members if the chunk is too small to be coded.
+    /// What this disk stores permanently, normally a fragment. A chunk that is too small for erasure coding is stored whole on a
+    /// few disks, and this field is `None` for the others.
     pub(super) own: Option<Held>,
     pub(super) is_down: bool,
 }
 
-/// The plan for one attempt to store a chunk, under one layout. `Rule` says whether a set of stored pieces is durable enough.
+/// The plan for one attempt to store a chunk, under one layout. `Rule` says whether a set of stored fragments and whole copies is
+/// durable enough.
 pub(super) struct WritePlan<Rule> {
-    /// The partition's members, in the order in which they are picked for whole copies.
+    /// The partition's disks. If fragments alone cannot make the chunk durable, the first disks in this list also get a whole
+    /// copy.
     members: Vec<Member>,
     rule: Rule,
     sent: Vec<(Holding, State)>,
@@ -32,7 +35,7 @@ enum State {
     Failed,
 }
 
-/// How suitable a member is for storing a piece. Better ranks sort first.
+/// How suitable a disk is for storing a fragment or whole copy. Better ranks sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Prompt,
@@ -43,7 +46,7 @@ enum Rank {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteStep {
-    /// Send these pieces, if any, and wait for an answer.
+    /// Send these fragments or whole copies, if any, and wait for an answer.
     Send(Vec<Holding>),
     Stored,
     Impossible,
@@ -82,14 +85,14 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
                     State::Failed
                 };
             } else if is_stored && *state == State::Late {
-                // One member has answered, so give the late ones more time. All members may have been slow together, and whole
-                // copies would only add to their load.
+                // One member has answered, so give the late ones more time. All members may have been slow together, and sending
+                // extra whole copies of the chunk would only add to their load.
                 *state = State::Pending;
             }
         }
     }
 
-    /// Marks all pending pieces as late, so that the next poll tries to do without them. Call this when no answer has come for
+    /// Marks all pending transfers as late, so that the next poll tries to do without them. Call this when no answer has come for
     /// much longer than usual.
     pub(super) fn handle_silence(&mut self) {
         for (_, state) in self.sent.iter_mut().filter(|it| it.1 == State::Pending) {
@@ -97,7 +100,7 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
         }
     }
 
-    /// The members that have not stored their own piece.
+    /// Returns the disks that have not yet stored the fragment or whole copy that they should keep permanently.
     pub(super) fn missed(&self) -> impl Iterator<Item = Replica> {
         let owed = self
             .members
@@ -107,8 +110,8 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
             .map(|(replica, _)| replica)
     }
 
-    /// Returns a set of pieces that makes the chunk durable without waiting for any member that ranks worse than `rank`. Returns
-    /// `None` if there is no such set.
+    /// Returns a set of fragments and whole copies that makes the chunk durable without waiting for any member that ranks worse
+    /// than `rank`. Returns `None` if there is no such set.
     fn holdings_up_to(&self, rank: Rank) -> Option<Vec<Holding>> {
         let mut holdings: Vec<Holding> = self.in_state(State::Stored).collect();
         let mut copies = Vec::new();
@@ -128,8 +131,8 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
             return Some(holdings);
         }
 
-        // The members' own pieces are not enough. Add a whole copy on every member, and then drop the needless copies, last
-        // first.
+        // The pieces planned so far do not make the chunk durable. Plan a whole copy on every usable disk. Then go through those
+        // copies backwards, and drop each one that durability does not need.
         let required = holdings.len();
         holdings.extend(copies);
         if !(self.rule)(&holdings) {

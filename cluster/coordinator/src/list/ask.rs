@@ -1,5 +1,6 @@
-//! Asks every disk that holds a shard of the bucket, until a majority of each shard has answered. Used if replicas cannot
-//! [compare](super::compared), or one of them is slow, down or out of date.
+//! Builds a page of a listing by asking every disk that holds a shard of the bucket for its rows, until a majority of each shard
+//! has responded. This is the fallback for the cheaper method in which replicas [compare](super::compared) their rows. It is used
+//! if the cluster does not support that method, or if a replica is slow, down or out of date.
 
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
@@ -21,12 +22,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// How many *lone* rows a page of uploads may have: rows that some replicas send and others omit. Each can need a read of its
-/// own, so beyond this number it is cheaper to ask the replicas to omit nothing.
+/// How many *lone* rows a page of multipart uploads may have. Replicas may omit the rows that have no uploads, and a row is lone
+/// if some replicas omit it while others send it. Each lone row can need a separate read. Above this limit, it is cheaper to list
+/// again and have the replicas send all rows.
 const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {
-    /// Fetches one page from the nodes, with retries, and merges their answers as far as a majority of each shard has examined.
+    /// Fetches one page from the nodes, with retries, and merges their responses. The merged page ends at the last position that
+    /// a majority of every shard's replicas has reached.
     pub(super) async fn merged_page(
         &self,
         bucket: BucketRef,
@@ -56,8 +59,8 @@ impl Coordinator {
             }
 
             let why = match page {
-                // Most likely a node with an older release has sent all its rows, while a newer one has omitted those without
-                // uploads. Ask again for all rows.
+                // Many rows came from only some of the replicas. Most likely, a node with older software has sent all its rows,
+                // while a newer node has omitted those without uploads. Ask all nodes again, this time for all rows.
                 Ok((merged, pages))
                     if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
                 {
@@ -108,8 +111,8 @@ impl Coordinator {
         let hedge = &self.inner.list_hedge;
         let began = Instant::now();
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
-        // Only clients' listings fall back when they are slow. A background job's request may just be queued at the node, which
-        // does not mean that the disk is slow.
+        // If the cheap way is slow, only a client's listing also asks all replicas for their rows. A background job keeps
+        // waiting: its request may just be queued at the node, which does not mean that the disk is slow.
         let hedges = Lane::current() == Lane::Metadata;
         let page = tokio::select! {
             biased;
@@ -230,7 +233,7 @@ fn request(bucket: BucketRef, query: &ListQuery, after: &After) -> ListRequest {
     }
 }
 
-/// Why the nodes' answers do not make a page.
+/// Why no page could be built from the nodes' responses.
 enum ListError {
     Refused(Refusal),
     Silent(String),
@@ -242,8 +245,8 @@ pub(crate) fn places_of(bucket: BucketRef, view: &Arc<ClusterView>) -> Vec<(Shar
         .collect()
 }
 
-/// Groups the shards' replicas by disk. Grouping by node would not do: a node may hold several replicas of a shard, but one
-/// answer covers only one of them.
+/// Groups the shards' replicas by disk. Grouping by node would not do: a node may hold several replicas of a shard, but a request
+/// can address only one replica of each shard.
 pub(crate) fn claims_by_disk(
     shards: &[(Shard, Place)],
 ) -> BTreeMap<(NodeId, DiskId), Vec<ShardClaim>> {
@@ -264,8 +267,10 @@ pub(crate) fn claims_by_disk(
     by_disk
 }
 
-/// Whether the pages cover a majority of each shard's replicas. A disk has the same `Replica` id in many shards, but its page
-/// counts only for the shards that the page covers.
+/// Whether, for every shard, a majority of its replicas has sent a page.
+///
+/// A disk has the same `Replica` id in many shards, but may have listed only some of them. So each page is counted only for the
+/// shards that it covers.
 fn is_enough<'a>(
     rules: impl IntoIterator<Item = (Shard, &'a QuorumRule)>,
     pages: &[NodePage],
@@ -292,7 +297,7 @@ fn shard_lacking(
     }
 }
 
-/// As [`shard_lacking`], for a refusal.
+/// Like [`shard_lacking`], but takes the refusal and its shard instead of the whole reply.
 pub(super) fn lacking(
     shard: Shard,
     refusal: &Refusal,

@@ -27,7 +27,8 @@ use std::collections::BTreeSet;
 /// An entry that a replica has sent, with its shard.
 type Row = (Shard, ListEntry);
 
-/// A node's result for the shards that it compared.
+/// A node's response after comparing its own rows with a digest of another replica's rows: which shards differ, and the node's
+/// own entries if any do.
 struct ComparedShards {
     claims: Vec<ShardClaim>,
     differing: Vec<Shard>,
@@ -65,7 +66,8 @@ impl Coordinator {
         let pages: Option<Vec<_>> = asked.await.into_iter().collect();
         let (rows, up_to) = shown_by_all(pages?);
 
-        // The rest of each majority gets a digest of those rows, and sends its own only where they differ.
+        // Send a digest of those rows to enough other replicas to form a majority. They send their own rows only if theirs
+        // differ.
         let mut shown = vec![Shown::default(); usize::from(bucket.shard_count.max(1))];
         for entry in &rows {
             if let Some(of_shard) = shown.get_mut(usize::from(shard_of(entry, bucket).0)) {
@@ -151,7 +153,8 @@ fn shard_of(entry: &ListEntry, bucket: BucketRef) -> Shard {
     placement::shard_of(key_of(entry).as_bytes(), bucket.shard_count)
 }
 
-/// The entries of all pages, up to the lowest of their bounds.
+/// Concatenates the entries of all pages, and drops those beyond the end of the page that ends first. Also returns that end
+/// position.
 fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     let bounds = pages.iter().map(|(_, up_to)| up_to);
     let up_to = bounds.min_by(|a, b| compare_bounds(a, b)).cloned();
@@ -172,11 +175,14 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     (rows, up_to)
 }
 
-/// Combines the rows that were sent with the results of comparing them.
+/// Combines the rows that one replica of each shard has sent with the other replicas' results of comparing them.
 ///
-/// If all the disks asked hold the same rows of a shard, those rows are agreed, because the disks form a majority. The other
-/// shards are merged row by row. A disk that differs is included even if the rest are a majority: it may have grouped keys of
-/// other shards under a common prefix, which it reports only through one key in this shard.
+/// The disks that were asked form a majority. So if they all hold the same rows of a shard, those rows are agreed. The other
+/// shards are merged row by row.
+///
+/// A disk that differs is never ignored, even if the other disks form a majority without it. The reason is that a disk reports a
+/// common prefix only once, through one key. That key may be in the differing shard, while the prefix also stands for keys in
+/// other shards.
 fn judged_by_shard(
     bucket: BucketRef,
     query: &ListQuery,
@@ -210,7 +216,7 @@ fn judged_by_shard(
         pages.push(page_of(&asked.claims, entries, up_to.clone()));
     }
     for it in compared {
-        // The disk did not send the rows of shards that matched, so fill in the rows that it compared.
+        // This disk sent no rows for the shards in which it matched the first replica. Use the first replica's rows for those.
         let is_same = |shard: &Shard| {
             let mut claims = it.claims.iter();
             claims.any(|claim| claim.shard == *shard) && !it.differing.contains(shard)
@@ -234,7 +240,7 @@ fn judged_by_shard(
     (merged, pages)
 }
 
-/// Turns an entry that a majority agrees on into a resolved name.
+/// Converts an entry that a majority agrees on into its name and a `Candidate` that needs no further check.
 fn agreed_name(entry: ListEntry) -> (Name, Candidate) {
     match found_in(entry) {
         Ok((key, _, found)) => ((key.into(), Kind::Row), Candidate::Agreed(found)),
@@ -307,8 +313,9 @@ mod tests {
         }
     }
 
-    /// Disk 2 has missed the deletion of `p/a`, so it reports the prefix `p/` with that key as proof. The prefix also covers
-    /// another key, which disk 1 has missed.
+    /// Disk 2 has missed the deletion of `p/a`, so it reports the common prefix `p/` with that key as proof. Disks 1 and 3
+    /// outvote it on `p/a`. But the prefix must still be checked, because it may also stand for a key in the other shard that
+    /// disk 1 has missed.
     #[test]
     fn a_prefix_counts_though_others_are_a_majority_in_its_shard() {
         let (own, other) = (shard("p/a"), Shard(1 - shard("p/a").0));

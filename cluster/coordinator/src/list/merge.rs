@@ -20,7 +20,7 @@ pub(super) struct NodePage {
     pub(super) up_to: UpTo,
 }
 
-/// A page that was merged but not yet resolved.
+/// The union of the nodes' pages. Entries on which the replicas disagree have not been checked yet.
 pub(super) struct MergedPage {
     /// The names in byte order, all below `up_to`. A key and a common prefix may have the same name, such as the folder marker
     /// `a/`, and then each gets its own entry.
@@ -29,7 +29,7 @@ pub(super) struct MergedPage {
 }
 
 impl MergedPage {
-    /// Counts the keys that only some of the replicas have sent, and that have nothing to list on any of them.
+    /// Counts the keys that some replicas have sent and others have omitted, and for which no replica has anything to list.
     pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
         let lone = self.names.iter().filter(|((name, _), candidate)| {
             let Candidate::Row(rows) = candidate else {
@@ -51,7 +51,7 @@ pub(super) enum Kind {
     Row,
 }
 
-/// What the nodes say about one name.
+/// What the replicas have reported about one key or common prefix of a listing.
 #[allow(
     clippy::large_enum_variant,
     reason = "nearly all are of the largest one"
@@ -69,7 +69,7 @@ pub(super) enum Candidate {
 }
 
 impl Candidate {
-    /// Whether nothing is left to resolve.
+    /// Whether a majority is already known to agree on this entry, so that it needs no further check.
     pub(super) const fn is_known(&self) -> bool {
         matches!(self, Self::Agreed(_) | Self::Live)
     }
@@ -86,7 +86,8 @@ pub(super) struct LiveRow {
 
 type FoundRow = (ObjectKey, Ballot, Option<LiveRow>);
 
-/// Splits an entry into a row and its ballot (`Ok`), or a common prefix and its witness (`Err`).
+/// Unpacks a list entry. For a row, returns `Ok` with its key, ballot and content. For a common prefix, returns `Err` with the
+/// prefix, a live key under it, and that key's ballot.
 pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey, Ballot)> {
     match entry {
         ListEntry::Row {
@@ -142,7 +143,8 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
             let (key, accepted, found) = match found_in(entry) {
                 Ok(row) => row,
                 Err((prefix, witness, accepted)) => {
-                    // A witness past the bound proves nothing, because the other replicas have not examined that far.
+                    // `witness` is the key that proves that the prefix is not empty. Ignore it if it lies past the end of the
+                    // merged page, because the other replicas have not examined that far, and so cannot confirm it.
                     if !is_within(witness.as_bytes()) || !prefix.starts_with(&query.prefix) {
                         continue;
                     }
@@ -178,7 +180,8 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
     }
 }
 
-/// Where the next request begins: at the bound, or after an already listed prefix that extends past it.
+/// Returns the position at which the next list request begins. That is normally `bound`, where the previous page ended. If
+/// `bound` lies within the common prefix that was listed last, the rest of that prefix is skipped.
 pub(super) fn resume(bound: &[u8], last: Option<&Listed>, query: &ListQuery) -> After {
     if let Some(Listed::Prefix(prefix)) = last
         && query.delimiter.is_some()
@@ -198,7 +201,8 @@ fn position_at(bound: &[u8]) -> After {
     }
     match std::str::from_utf8(bound) {
         Ok(text) => After::At(text.to_owned()),
-        // The successor of a prefix need not be UTF-8: step back to the prefix it came from.
+        // The bound after a prefix is made by incrementing the prefix's last byte, which can give invalid UTF-8. Undo the
+        // increment, and continue after that prefix.
         Err(_) => {
             let mut prefix = bound.to_vec();
             if let Some(last) = prefix.last_mut() {

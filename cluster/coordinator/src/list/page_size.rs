@@ -1,4 +1,4 @@
-//! Divides a page among the requests that fill it, so that together they read little more than the page.
+//! Decides how many entries a listing requests from each node, so that all nodes together return little more than one page.
 
 use ringfort_wire::message::{ListRequest, ShardClaim};
 
@@ -55,7 +55,8 @@ mod tests {
         let size = PageSize::new(1_001);
         assert_eq!([1, 4, 16].map(|it| size.limit(it, 16)), [87, 293, 1_001]);
         assert_eq!(size.after(87).limit(1, 16), 914);
-        // Even for one missing entry, ask for a full share. Otherwise rows that are not listed would be fetched one by one.
+        // Even if only one entry is missing, ask for the shard's usual share of a page. Otherwise a run of rows that the listing
+        // does not show, such as deleted keys, would take one request per row.
         assert_eq!(size.after(1_000).limit(1, 16), 87);
         assert_eq!(PageSize::new(2).limit(1, 256), 2);
         assert!(PageSize::new(usize::MAX).limit(1, 1) > 0);

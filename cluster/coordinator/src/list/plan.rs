@@ -1,4 +1,5 @@
-//! Plans the requests for a page: one disk of each shard sends its rows, and the rest of a majority compares them.
+//! Plans the requests for a page: one disk of each shard sends its rows, and enough other disks to form a majority compare those
+//! rows with their own.
 
 use super::super::Coordinator;
 use super::super::view::Place;
@@ -24,7 +25,8 @@ pub(super) struct NodeRequest {
 pub(super) struct Plan {
     /// The disks that send their rows: one for each shard.
     pub(super) show: Vec<NodeRequest>,
-    /// The disks that compare: enough to complete each majority.
+    /// The disks that only compare the sent rows with their own. Together with the disks in `show`, they form a majority of each
+    /// shard.
     pub(super) compare: Vec<NodeRequest>,
 }
 
@@ -124,7 +126,8 @@ fn choose(
     let mut offers = offers.to_vec();
     let mut chosen = Vec::<NodeRequest>::new();
     loop {
-        // Only the shards of the last pick need checking again.
+        // Picking a request changes `asked` only for that request's shards. So only those shards need another call to
+        // `is_wanted`.
         let is_unchanged = |shard| {
             chosen.last().is_some_and(|last| {
                 last.claims
@@ -165,7 +168,7 @@ pub(super) mod tests {
         }
     }
 
-    /// A disk that is asked for some shards.
+    /// Builds a request to disk number `disk` for `shards`.
     pub(in super::super) fn asked(disk: u8, shards: &[Shard]) -> NodeRequest {
         let claim = |shard: &Shard| ShardClaim {
             shard: *shard,
@@ -188,7 +191,7 @@ pub(super) mod tests {
         QuorumRule::joint(old.map(replica).into(), new.map(replica).into())
     }
 
-    /// The numbers of the disks that show rows and of those that compare.
+    /// Returns the numbers of the disks that send their rows, and the numbers of the disks that compare them.
     fn numbers(plan: &Plan) -> (Vec<u8>, Vec<u8>) {
         let numbers = |asked: &[NodeRequest]| asked.iter().map(|it| it.node.0[0]).collect();
         (numbers(&plan.show), numbers(&plan.compare))

@@ -1,8 +1,10 @@
 //! Reads and lists a bucket as a snapshot shows it: each key's newest version that precedes the snapshot.
 //!
-//! Reads and listings both walk through the listing of versions, and skip what cannot matter: a generation's worth of versions
-//! that are too new, the rest of a key whose version is found, and the rest of a folder that is shown already. Nodes do not group
-//! keys into folders here, because the key that makes a folder appear may be newer than the snapshot.
+//! Both walk through the listing of all versions, and skip ahead where they can. They skip runs of versions that are too new, the
+//! older versions of a key whose version has been found, and the rest of a folder that is already listed.
+//!
+//! The nodes are not asked to group keys into folders, because a node might report a folder whose keys are all newer than the
+//! snapshot.
 
 use crate::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListPage, ListQuery, Listed, ListedVersion,
@@ -18,8 +20,8 @@ use tokio::time::Instant;
 
 /// The fewest versions that are asked for at once.
 const VERSIONS_MIN: usize = 16;
-/// How many versions the next page asks for, per version that mattered in the previous page. Reading past that many is cheaper
-/// than another request that skips them.
+/// Sets the size of the next page: the number of useful versions in the previous page is multiplied by this factor. Reading and
+/// discarding about 32 versions is cheaper than sending another request to skip them.
 const ASKED_PER_NEEDED: usize = 32;
 
 /// Filters a listing of versions down to those that a snapshot shows. No IO.
@@ -27,10 +29,11 @@ struct Cut<'a> {
     snapshot: Generation,
     query: &'a VersionQuery,
     entries: Vec<ListedVersion>,
-    /// The last key whose version was found, even if that is a delete marker.
+    /// The last key for which the version in the snapshot has been found. That version may be a delete marker.
     found: Option<String>,
-    /// The key of the last version that was too new for the snapshot, and the id of the key's first version in that generation.
-    /// All versions down to that id are too new as well, and can be skipped.
+    /// A run of versions that can be skipped, as a key and the id of the run's oldest version. It is set when a version turns out
+    /// to be newer than the snapshot. The run consists of the key's versions from the same bucket generation. No snapshot was
+    /// taken between them, so they are all too new.
     run_start: Option<(String, Ballot)>,
 }
 
@@ -64,7 +67,7 @@ impl Cut<'_> {
         common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref())
     }
 
-    /// If this key or its folder is done already, returns the position after it.
+    /// Returns the position to skip to, if this key's folder is already listed or the key's version has already been found.
     fn rest_of(&self, key: &str) -> Option<After> {
         match self.entries.last() {
             Some(ListedVersion::Prefix(folder)) if self.folder(key) == Some(folder.as_str()) => {
@@ -233,7 +236,8 @@ impl Coordinator {
             };
 
             asked.after = cut.resume(&key, id);
-            // Size the next page by how much of this one mattered. For example, one key is enough to show a large folder.
+            // Size the next page by how many versions of this page were useful. For example, only the first key of a large folder
+            // is useful, so small pages that skip ahead waste less.
             asked.limit = needed.saturating_mul(ASKED_PER_NEEDED);
             let examined = match &asked.after {
                 AfterVersion::Key(after) => after.clone(),

@@ -1,12 +1,13 @@
-//! Lists the versions of a bucket, or of one key. A key's register holds its newest version, and each older version has a row of
-//! its own, which sorts after the key.
+//! Lists the versions of a bucket, or of one key. A key's main row holds its newest version. Each older version has a *version
+//! row* of its own, which sorts after the main row.
 //!
-//! The key's value alone decides which rows count. A version is copied to its row before the key moves on to the next version. So
-//! if rows are read after their key, every version that exists throughout the listing is found in one place or the other.
+//! The main row alone decides which version rows are valid. A version is copied to its version row before a newer version
+//! replaces it in the main row. So if the main row is read first, every version that exists throughout the listing is found in
+//! one place or the other.
 //!
-//! A single answer from a node is read in that order. If the replicas disagree on a key, it is read separately, and its rows must
-//! then be listed again. The page's other disputed keys are read first, so that a replica that has missed many writes costs only
-//! one more listing.
+//! A node reads the rows of one response in that order. But if the replicas disagree on a main row, it is read again separately,
+//! and its version rows must then be listed again too. Before that second listing, all the page's other disputed keys are read as
+//! well. That way, a replica that has missed many writes costs only one extra listing.
 
 use super::super::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListQuery, ListedVersion, ReadError,
@@ -29,12 +30,15 @@ use tokio::time::Instant;
 struct Page<'a> {
     query: &'a VersionQuery,
     sees_hidden: bool,
-    /// The key whose older versions come next, and its summary, which says which of their rows count.
+    /// The key whose older versions come next in the listing, with a summary of its main row. The summary says which of those
+    /// older versions still exist.
     key: Option<(ObjectKey, VersionsSummary)>,
-    /// The key's current version, held back while hidden versions with newer ids are listed, and the row name at which it is due.
+    /// The key's current version, if it has to be listed later than usual, and the row name at which to insert it. That happens
+    /// if the key has hidden versions (deleted, but kept for a snapshot) with newer ids, which must be listed first.
     deferred: Option<(ObjectKey, ListedVersion)>,
     entries: Vec<ListedVersion>,
-    /// The values of keys that were read separately because their replicas disagreed. Their rows have been listed again since.
+    /// The values of keys that were read separately because their replicas disagreed. The rows of their older versions were
+    /// listed after these reads, so the values are safe to use.
     read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
 }
 
@@ -123,8 +127,8 @@ impl Coordinator {
         }
     }
 
-    /// Resolves the merged names in order, and adds them to `page`. Returns a position if the rest must be listed again from
-    /// there.
+    /// Adds the entries of `merged` to `page` in order, and reads a row separately if its replicas disagree. Returns a position
+    /// if the remaining entries must be listed again from there.
     async fn take_in(
         &self,
         scope: ListScope,
@@ -174,8 +178,9 @@ impl Coordinator {
             let found = match rows {
                 Ok(found) => Some(found),
                 Err(rows) => {
-                    // Do not trust a majority that lacks a version's row if another replica has it. One of that majority may have
-                    // answered just before the version moved from the key to the row.
+                    // An older version's row is created when a newer version replaces it in the key's main row. A replica that
+                    // responded just before that moment lacks the row. So if any replica has the row, do not trust a majority
+                    // that lacks it.
                     let may_be_new = !is_key && rows.iter().any(|(.., found)| is_shown(found));
                     agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
                 }
@@ -189,7 +194,8 @@ impl Coordinator {
             };
             page.take(row, found.unwrap_or_default());
 
-            // A key that was read separately is newer than the listed rows, so they must be listed again.
+            // We have just read this key separately, so its value may be newer than the listed rows of its older versions. List
+            // those rows again, or a version could be missed.
             if is_key && is_read {
                 let room = page.query.limit.saturating_sub(page.entries.len());
                 let rest = names.by_ref().take(room.saturating_add(1));
@@ -234,7 +240,7 @@ fn disputed_keys(
     disputed.collect()
 }
 
-/// Returns the key or version row that a position comes directly after, if it names one.
+/// If `after` means "directly after this row", returns the row's name. The row may be a key's main row, or hold an older version.
 fn row_at(after: &After) -> Option<ObjectKey> {
     match after {
         After::Key(name) => ObjectKey::parse_row(name),
@@ -243,8 +249,11 @@ fn row_at(after: &After) -> Option<ObjectKey> {
 }
 
 impl Page<'_> {
-    /// Begins after a version of a key. If that version and all newer ones have been removed, as by a client that deletes each
-    /// page it gets, the current version is one that has not been listed yet.
+    /// Prepares to continue a listing in the middle of `key`'s versions, after the version `after`.
+    ///
+    /// Normally an earlier page has listed the key's current version. But `after` and all newer versions may have been deleted
+    /// since, for example by a client that deletes each page it gets. The current version is then an older one that has not been
+    /// listed yet, so it is added to this page.
     fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: LiveRow) {
         let newest = found.summary.versions.newest;
         let is_unlisted = newest.is_some_and(|newest| newest.id < after);
@@ -255,20 +264,22 @@ impl Page<'_> {
         }
     }
 
-    /// Advances to `name`, and adds the deferred version to the page if it sorts at or before that name. `None` stands for the
-    /// end of the listing.
+    /// Tells the page that the listing has reached `name`, or its end if `name` is `None`. If a version was held back in
+    /// `self.deferred` and sorts at or before that point, adds it to the page.
     fn reach(&mut self, name: Option<&[u8]>) {
         let due = (self.deferred).take_if(|(row, _)| name.is_none_or(|it| row.as_bytes() <= it));
         self.entries.extend(due.map(|(_, entry)| entry));
     }
 
-    /// Returns the id of the current key's newest hidden version, if this listing includes hidden versions.
+    /// Returns the id of the current key's newest hidden version, if this listing includes hidden versions. A hidden version has
+    /// been deleted, but is kept for a snapshot.
     fn highest_hidden(&self) -> Option<Ballot> {
         let (_, at) = self.key.as_ref().filter(|_| self.sees_hidden)?;
         at.hidden.ids().max()
     }
 
-    /// Moves a position past the rows that are newer than every version of their key. Such rows hold no existing version.
+    /// Advances `after` past the current key's version rows whose ids are newer than the key's newest version. Such rows are
+    /// leftovers that hold no existing version.
     fn skip_removed(&self, after: After) -> After {
         let Some((row, (own, at))) = row_at(&after).zip(self.key.as_ref()) else {
             return after;
@@ -292,7 +303,7 @@ impl Page<'_> {
         }
     }
 
-    /// Whether a row holds an existing version, according to its key.
+    /// Whether the older version `id`, which is stored in `row`, belongs in the listing. The key's main row decides that.
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();
         key.is_some_and(|(own, at)| {
@@ -304,8 +315,8 @@ impl Page<'_> {
         })
     }
 
-    /// Adds the version in `row` to the page. If `row` is a key itself, that is its newest version, and the key becomes the
-    /// current one.
+    /// Adds the version in `row` to the page. If `row` is a key's main row, which holds its newest version, also remembers the
+    /// key in `self.key` for the older versions that follow.
     fn take(&mut self, row: ObjectKey, mut found: LiveRow) {
         let (key, older) = row.split();
         let newest = found.summary.versions.newest;

@@ -37,7 +37,8 @@ impl Md5Pool {
 
     /// Adds an upload to the pool. `md5` is the hash state of its bytes so far.
     pub(super) fn join(self: &Arc<Self>, md5: Md5, memory: Reservation) -> PooledMd5 {
-        // A stream is hashed fastest on a thread of its own, so streams share threads only once half of the cores are hashing.
+        // An upload is hashed fastest on a thread of its own. So give each upload its own thread until half of the cores are
+        // hashing, and only then let uploads share threads.
         let spread = Handle::current().metrics().num_workers() / 2;
         PooledMd5 {
             id: self.change(|schedule| schedule.open(md5, spread)),
@@ -52,7 +53,7 @@ impl Md5Pool {
         let changed = change(&mut schedule);
         let needs_thread = schedule.start_thread();
         drop(schedule);
-        // Without a runtime, the process is ending and drops its uploads.
+        // If there is no Tokio runtime, the process is shutting down and dropping its uploads, so no thread is needed.
         if needs_thread && Handle::try_current().is_ok() {
             let pool = Arc::clone(self);
             drop(spawn_blocking(move || pool.work()));
@@ -74,8 +75,8 @@ impl Md5Pool {
                 .map(|lane| (&mut lane.md5, &lane.bytes[..]));
             let hash = AssertUnwindSafe(|| update_together(&mut Vec::from_iter(lanes)));
             if catch_unwind(hash).is_err() {
-                // Keep the thread alive for the other uploads. The uploads in this batch will fail, because their reset hashes
-                // cover too few bytes.
+                // Hashing has panicked. Keep the thread alive for the other uploads, and reset the hashes of this batch. Their
+                // uploads will then fail, because the hashes cover too few bytes.
                 batch.iter_mut().for_each(|lane| lane.md5 = Md5::default());
             }
         }

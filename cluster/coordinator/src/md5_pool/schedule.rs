@@ -17,10 +17,11 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 const WAKE_BYTES: usize = 256 << 10;
 /// The most bytes of one stream in a batch. This bounds how long an urgent stream waits for the current batch to end.
 const BATCH_BYTES: usize = 64 << 10;
-/// Pieces shorter than this are joined. A batch takes equally many bytes from each stream, so one short piece would shorten it
-/// for all.
+/// Received buffers shorter than this are joined before hashing. A batch takes the same number of bytes from the first buffer of
+/// each upload, so one short buffer would shorten the batch for all uploads.
 const SHORT_BYTES: usize = 4 << 10;
-/// The extra memory that is counted for each piece. However short a piece is, it keeps a whole buffer of its connection alive.
+/// The extra memory that is counted for each slice of bytes that waits to be hashed. However short a slice is, it keeps a whole
+/// receive buffer of its connection alive.
 const PIECE_OVERHEAD_BYTES: usize = 8 << 10;
 
 pub(super) type StreamId = u64;
@@ -29,7 +30,8 @@ pub(super) type StreamId = u64;
 pub(super) struct Schedule {
     /// The memory for the unhashed bytes of all streams together.
     shared_bytes: usize,
-    /// The number of threads over which streams are spread. More threads start only if these cannot take any more streams.
+    /// The number of threads to use before uploads start to share threads. Further threads start only if these threads cannot
+    /// take any more uploads.
     spread: usize,
     streams: BTreeMap<StreamId, Stream>,
     next_id: StreamId,
@@ -124,7 +126,8 @@ impl Schedule {
             self.is_thread_starting = false;
         }
 
-        // Wake an upload only once a quarter of its backlog is free. Waking it after each batch would cost more than the hashing.
+        // Wake an upload only once a quarter of its allowance for unhashed bytes is free. Waking it after each batch would cost
+        // more than the hashing.
         let wake_below = self.backlog_max() - self.backlog_max() / 4;
         let mut woken = Vec::new();
         for Lane { id, md5, .. } in batch.drain(..) {

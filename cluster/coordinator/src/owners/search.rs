@@ -1,6 +1,6 @@
-//! Finds the versions of a key that own given chunks.
+//! Finds the object version that belongs to a given *owner*: the write or upload that stored some chunks.
 //!
-//! The chunks of an owner that is not found get deleted, so only a listing of all versions may conclude that an owner is absent.
+//! If no version is found, the owner's chunks get deleted. So that result requires a listing of all the key's versions.
 //! Timestamps and earlier searches only suggest where to look first: after a clock was corrected, a version's id can be older
 //! than the start of the operation that wrote it.
 
@@ -18,8 +18,8 @@ const SOON_MS: u64 = 60_000;
 /// How many owners the cache holds, in about 20 MB.
 const CACHED_MAX: usize = 400_000;
 
-/// Maps a body's owner to the version in which an earlier search saw it. Without this cache, each chunk would cost a listing of
-/// its key's versions. An entry may be outdated, and a missing entry proves nothing.
+/// Maps the write or upload that stored a body to the object version that had this body in an earlier search. Without this cache,
+/// each chunk would cost a listing of its key's versions. An entry may be outdated, and a missing entry proves nothing.
 #[derive(Default)]
 pub(crate) struct VersionCache(Mutex<HashMap<[u8; 16], Ballot>>);
 
@@ -45,10 +45,9 @@ const fn id_of(owner: &BodyOwner) -> [u8; 16] {
 }
 
 impl Coordinator {
-    /// The version of a key whose body has this owner, if any.
+    /// Returns the id of the version of `key` whose body was stored by the write or upload `owner`, if there is one.
     ///
-    /// # Errors
-    /// If reading the key or listing its versions fails.
+    /// # Errors If reading the key or listing its versions fails.
     #[boxed]
     pub async fn version_of(
         &self,
@@ -99,7 +98,8 @@ impl Coordinator {
         Ok(found)
     }
 
-    /// Adds the versions of `owners` to `found`, and caches the whole page.
+    /// Adds each version in `page` whose body belongs to one of `owners` to `found`. Also caches the owner of every version in
+    /// the page.
     fn match_owners(
         &self,
         page: &[FoundVersion],

@@ -1,4 +1,4 @@
-//! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
+//! The Accept phase: sends a value to all replicas, counts their votes, and schedules a repair for those that miss it.
 
 use super::outcome::{Reachability, is_full};
 use super::{EncodedValue, PendingOutcome, Proposal, STRAGGLER};
@@ -15,11 +15,11 @@ use std::sync::atomic::Ordering;
 use tokio::time::{Instant, timeout_at};
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Whether the new value must be let into the reserved space of full disks: it adds no data, but is so large that a full disk
-    /// would refuse it as a normal write.
+    /// Whether the new value needs access to the space that full disks keep in reserve. That is so if the value adds no data, but
+    /// is large enough for a full disk to refuse it as a normal write.
     ///
-    /// Such a value is sent like a repair, without the operation's birth time. That is safe because replicas check the birth time
-    /// only to protect new chunks from garbage collection, and this value names no new chunks.
+    /// To get that access, the value is sent like a repair, which means without the operation's start time. That is safe:
+    /// replicas check the start time only to protect new chunks from garbage collection, and this value refers to no new chunks.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
         AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
             && !self.needs_room
@@ -58,7 +58,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             move |replica, reply| {
                 let has_missed = match reply {
                     Ok((AcceptReply::Accepted, _)) => false,
-                    // A refusal usually means that a higher round is in progress, which writes to all replicas.
+                    // Most refusals need no repair. They mean that a write with a higher ballot is in progress, and that write
+                    // goes to all replicas.
                     Ok((AcceptReply::Refused(refusal), _)) => {
                         if let Some(unrefused) = &unrefused {
                             let before = unrefused.fetch_sub(1, Ordering::Relaxed);

@@ -1,4 +1,5 @@
-//! Asks the operation what to do with the value that the promises showed, and checks the value that it wants to write.
+//! The step between Prepare and Accept: shows the register's current value to the operation, and checks the new value that the
+//! operation wants to write.
 
 use super::{Decide, PendingOutcome, PromisedValue, Proposal};
 use crate::{Change, InlineBody, RegisterState, Seen, WriteError};
@@ -15,7 +16,7 @@ struct CurrentValue<S> {
     state: Option<S>,
     /// Whether the value is known to be chosen, because a majority holds it at one ballot.
     is_settled: bool,
-    /// The history to use if the register is empty.
+    /// The list of recently applied operations to use if the register is empty, and so has no list of its own.
     empty_history: RecentOperations,
 }
 
@@ -73,7 +74,8 @@ impl<S: RegisterState> Proposal<'_, S> {
 
         let chosen = current.is_settled.then_some(accepted);
         if self.has_read_rows && self.unresolved.prove_absent(since, chosen) {
-            // No earlier Accept of this operation was applied, so it does not matter how far back the history reaches.
+            // We have proved that no earlier attempt of this operation was applied. So treat the value's list of recent
+            // operations as complete. Otherwise the proposer might report the outcome as unknown.
             self.since = Ballot::ZERO;
         }
 
@@ -88,14 +90,15 @@ impl<S: RegisterState> Proposal<'_, S> {
         self.stage_change(change, current)
     }
 
-    /// Finds the record of this operation, or of the client's earlier try of the same request.
+    /// Looks for this operation among those recently applied to the value. Also matches the client's earlier try of the same
+    /// request.
     fn own_record<'r>(&self, operations: &'r RecentOperations) -> Option<&'r OperationRecord> {
         let own = operations.find(self.operation.id.id);
         own.or_else(|| operations.find_invocation(self.operation.invocation?))
     }
 
-    /// Turns the operation's `change` into the proposer's next step. If rows must be read or written first, leaves them in
-    /// `self.wanted` or `self.rows`, and returns [`Step::Decide`].
+    /// Turns the operation's `change` into the proposer's next step. If rows of older versions must be read or written first,
+    /// leaves them in `self.wanted` or `self.rows`, and returns [`Step::Decide`].
     fn stage_change(
         &mut self,
         change: Change<S, ()>,
@@ -111,8 +114,9 @@ impl<S: RegisterState> Proposal<'_, S> {
                 then,
             } => {
                 if is_in_place {
-                    // Record a random id, so that no retry mistakes this attempt for applied. Some record is needed: older
-                    // releases notice that a version's row has changed only if the key's value changes too.
+                    // This write changes an older version's row in place. Add an entry to the key's list of recent operations,
+                    // because older software notices a changed row only if the key's value changes too. Give the entry a random
+                    // id, so that a retry does not take it as proof that the operation was applied.
                     record_id = self.coordinator.environment().random_id();
                     invocation = None;
                 }
@@ -122,7 +126,7 @@ impl<S: RegisterState> Proposal<'_, S> {
         };
 
         match change {
-            // Rows are only ever written together with a value.
+            // A nested `WriteBehind` is invalid: its rows must be followed by a write of the key's value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
             Change::ReadRows(wanted) => {
                 self.wanted = wanted;
@@ -181,7 +185,7 @@ impl<S: RegisterState> Proposal<'_, S> {
         body: &InlineBody,
         seen: Option<&S>,
     ) -> Result<(), WriteError> {
-        // The lock is checked for every write, regardless of who proposes it or why.
+        // The object lock is checked for every write, regardless of who proposes it or why.
         let now_ms = self.coordinator.environment().now_ms();
         let may_bypass = self.operation.bypasses_governance;
         if let Some(before) = seen

@@ -47,14 +47,15 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Shuts out the operations that began before `bound`, so that garbage collection can delete their chunks
+    /// Prevents operations that began before `bound` from taking effect later, so that garbage collection can delete their chunks
     /// (docs/internals/design/garbage.md).
     ///
-    /// Writes the register's value again, and sends `bound` with the Prepare. From then on, no older operation can begin a round
-    /// on this partition. Returns the value written. If that value does not name an older operation, the operation can never take
-    /// effect.
+    /// Writes the register's value again, and sends `bound` with the Prepare. From then on, the partition's replicas refuse new
+    /// attempts by such operations. Returns the value written. An operation that began before `bound`, and that this value does
+    /// not mention, can never take effect.
     ///
     /// # Errors
+    ///
     /// As [`Coordinator::propose`]. Older operations may then still take effect.
     pub async fn write_with_bound<S: RegisterState>(
         &self,
@@ -107,7 +108,8 @@ impl Coordinator {
         loop {
             let mut never = |_: Seen<'_, S>| Change::Refuse(());
             match proposal.attempt(&mut never).await {
-                // The last attempt's Accept carried the value that its promises showed.
+                // Return the value that the replicas reported in the last Prepare, because the last attempt kept that value
+                // unchanged.
                 Ok(done) => return done.map(|_| proposal.shown.and_then(|shown| shown.state)),
                 Err(failure) => {
                     if let Some(error) = proposal.handle_failure(failure).await {
@@ -120,11 +122,11 @@ impl Coordinator {
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Tries to skip a value whose inline body cannot be fetched, for example because its only copy is corrupt. Such a value
-    /// cannot be written again, so it would keep the row from ever being settled.
+    /// Tries to skip the newest value because its inline body cannot be fetched, for example because it is corrupt on the only
+    /// replica that has it. Such a value cannot be written to other replicas, so they could never agree on the row.
     ///
-    /// Only an identity round may skip a value, and only if the promises prove that no majority has accepted it. Returns whether
-    /// the value was skipped. The round then continues with the next older value.
+    /// Skipping is allowed only in a round that writes no new value, and only if the promises prove that no majority has accepted
+    /// the skipped value. Returns whether the value was skipped. The round then continues with the next older value.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

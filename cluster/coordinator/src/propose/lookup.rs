@@ -1,7 +1,7 @@
-//! Version rows that a proposal reads between its Prepare and its Accept.
+//! Reads the rows of a key's older versions between a proposal's Prepare and its Accept.
 //!
-//! Every change to a version is chosen in the key's register. So if the Accept is chosen, no version has changed since its row was
-//! read, however busy the key is. The rows are valid for one attempt only.
+//! Every change to a version also writes the key's main row, which would make our Accept fail. So if our Accept succeeds, no
+//! version has changed since we read it, however busy the key is. The rows that were read are valid for one attempt only.
 
 use super::decide::Decided;
 use super::{Decide, Proposal};
@@ -21,7 +21,8 @@ pub(super) struct Lookups {
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Calls `decide` until it has all the rows that it needs.
+    /// Calls `decide`. If it asks for rows of the key's older versions, reads them and calls it again, until it reaches a
+    /// decision.
     pub(super) async fn decide_with_rows(
         &mut self,
         decide: &mut Decide<'_, S>,
@@ -37,8 +38,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
-    /// Reads version rows for the next decision. Fetches the key's inline body in parallel to save time, because replicas delay
-    /// competing writers only briefly after a promise.
+    /// Reads the rows of older versions that the operation has asked for, and fetches the key's inline body in parallel. Speed
+    /// matters here: after our Prepare, replicas hold back competing writers only briefly.
     async fn look_up(&mut self, wanted: Vec<RowRead>) -> Result<(), WriteError> {
         let mut reads = Vec::new();
         for row in wanted {

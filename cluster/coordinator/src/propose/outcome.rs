@@ -1,4 +1,4 @@
-//! How an attempt of a proposal ended: an answer, an error, or another attempt after a wait.
+//! Handles the end of a proposal's attempt: returns a result, returns an error, or waits before the next attempt.
 
 use super::super::{Proposed, RegisterState, WriteError};
 use super::{PendingOutcome, Proposal};
@@ -14,9 +14,11 @@ use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::timeline::{Obstacle, Wait};
 use std::time::Duration;
 
-/// How many earlier attempts a proposal remembers the values of. It makes more attempts only if writers contend for a key.
+/// The most values from earlier attempts that a proposal remembers. A proposal needs more attempts than this only if writers
+/// contend for its key.
 const SENT_MAX: usize = 16;
-/// How many times a write that may have been applied retries without backing off, when it loses to a competing writer.
+/// How many times a write retries without backing off, if it has lost to a competing writer after sending its Accept. Such a
+/// write may have been applied, and must find out quickly.
 const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.
@@ -29,12 +31,13 @@ pub(super) struct SentValue<S> {
 /// Why an attempt ended without an outcome.
 pub(super) struct AttemptError {
     pub(super) past: Ballot,
-    /// The lowest ballot that the next attempt must exceed to satisfy a majority. `None` if too few replicas have answered.
+    /// A ballot to exceed in the next attempt: the lowest one that is high enough for a majority of the replicas. `None` if too
+    /// few replicas have responded.
     pub(super) asked: Option<Ballot>,
     pub(super) why: Option<Refusal>,
     /// Whether full disks alone keep a majority from being reached.
     pub(super) is_full: bool,
-    /// Whether every member has refused this attempt's Accept because its disk is full or a lock is still in force.
+    /// Whether every member has refused this attempt's Accept because its disk is full or an object lock is still in force.
     pub(super) is_refused_by_all: bool,
     pub(super) reached: String,
 }
@@ -82,7 +85,7 @@ impl<S: RegisterState> Proposal<'_, S> {
                 Ok(self.already_done(record, state))
             }
             (Outcome::Refused, PendingOutcome::Refuse) => Ok(Proposed::Refused(())),
-            // An identity round has no answer of its own; its caller only checks for success.
+            // This round wrote no new value, so the state here is a placeholder. The caller only checks for success.
             (Outcome::Settled(ballot), _) => Ok(Proposed::Written {
                 ballot,
                 state: S::default(),
@@ -100,8 +103,9 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
-    /// If an earlier attempt of this same operation was applied after all, reports a normal write, so that the caller deletes
-    /// what it replaced.
+    /// Returns the result for an operation that turns out to have been applied already. If one of this proposal's own attempts
+    /// applied it, the result is a normal `Written`, so that the caller deletes the data that the write replaced. Otherwise it is
+    /// `AlreadyDone`.
     fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, ()> {
         let own = self
             .sent
@@ -156,8 +160,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                 Reason::Epoch => {
                     self.coordinator.await_newer_layout(&self.place.view).await;
                 }
-                // The object lock has expired only by this process's clock. The refusal is definite only if no replica accepted
-                // the value. Otherwise the write can still take effect once the other replicas' clocks catch up.
+                // The object lock has expired by our clock, but not by the replicas' clocks. Report `Locked` only if no replica
+                // has accepted the value. Otherwise the write can still take effect once the other replicas' clocks catch up.
                 Reason::Locked if self.sent.is_empty() && failure.is_refused_by_all => {
                     return Some(WriteError::Locked);
                 }
@@ -181,8 +185,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             return None;
         }
 
-        // A value remembers only its last few operations. So a write that may have been applied must learn its outcome quickly,
-        // before competing writes push out its record.
+        // A retry learns whether an earlier attempt was applied from the value's list of recent operations, which is short. So
+        // retry without delay, before competing writes push this operation off the list.
         let is_urgent = has_sent_accept && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
         let wait = match is_urgent {
             true => Duration::ZERO,
@@ -243,8 +247,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         let ceiling_ms = 5_u64 << self.retries.min(6);
         let jitter = environment.random_below(ceiling_ms) + 1;
         let ours: Timestamp = self.proposer.ballot().time;
-        // A ballot later than `reach` came from a wall clock that has since been corrected. Waiting for it is needless, because
-        // the next ballot uses the correct time.
+        // If our ballot is far ahead of even our own clock (beyond `reach`), the clock was wrong and has since been corrected. Do
+        // not wait for the replicas to catch up with that ballot, because the next ballot uses the correct time.
         let reach = Timestamp::from_ms(environment.now_ms()).plus_ms(Clock::REACH_MS);
         let ahead_ms = why
             .filter(|why| why.reason == Reason::ClockAhead && ours <= reach)
@@ -262,7 +266,7 @@ impl<S: RegisterState> Proposal<'_, S> {
 #[derive(Default)]
 pub(super) struct Reachability {
     pub(super) full: Vec<Replica>,
-    /// How many members refused the Accept because of a full disk or a lock.
+    /// How many members refused the Accept because of a full disk or an object lock.
     pub(super) refused_accept: usize,
     /// Whether any member refused the Accept because an object lock is still in force by its clock.
     pub(super) is_locked: bool,

@@ -1,4 +1,5 @@
-//! The first phase of an attempt: collects promises, and withdraws if no Accept follows.
+//! The first phase of a Paxos attempt: sends the Prepare, and collects the replicas' promises. If no Accept will follow, tells
+//! the replicas not to wait for one.
 
 use super::outcome::Reachability;
 use super::{Proposal, STRAGGLER};
@@ -26,7 +27,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         };
         let mut answers = match self.bound {
             None => {
-                // Identity rounds and retries need to know what every replica holds.
+                // Ask all replicas, not just a majority, on a retry or when writing the existing value again. Both need to know
+                // what every replica holds.
                 let needs_all = self.identity.is_some() || self.retries > 0;
                 let (recipients, count) = self.coordinator.choose(&self.place, needs_all);
                 self.coordinator.fan_out_first(recipients, count, request)
@@ -138,9 +140,10 @@ impl<S: RegisterState> Proposal<'_, S> {
 
     /// Waits briefly for more promises, if those so far cannot tell whether an earlier Accept of this operation was applied.
     ///
-    /// An empty register proves that the Accept had no effect only if some replica's floor is below the Accept's ballot. (A
-    /// replica may have dropped tombstones up to its floor.) Members that have just joined start with a high floor, so the proof
-    /// may have to come from an older member.
+    /// The doubt arises if the register is empty. Either the Accept had no effect, or the key was written and deleted, and its
+    /// tombstone has been purged. Each replica reports a *floor*: the ballot up to which tombstones may have been purged. Any
+    /// floor below the Accept's ballot rules out the second case. A replica that has just joined starts with a high floor, so the
+    /// proof may have to come from an older replica.
     pub(super) async fn await_lower_floor(&mut self) {
         let Some(first) = self.proposer.first_accept() else {
             return;
@@ -159,7 +162,7 @@ impl<S: RegisterState> Proposal<'_, S> {
             let key = self.row.clone();
             (WithdrawRequest { to, key, ballot }, Bytes::new())
         };
-        // No answer matters: a replica that misses this stops waiting soon.
+        // Ignore the responses. A replica that misses this message soon stops waiting for the Accept anyway.
         self.coordinator
             .fan_out(Lane::Metadata, &self.place.recipients(), request);
     }

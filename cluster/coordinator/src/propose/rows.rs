@@ -1,7 +1,8 @@
-//! Version rows that have to be written before a key's new value is proposed (`ring`'s `register::versions`).
+//! Writes the rows of a key's older versions, before the key's new value is proposed (see `ring`'s `register::versions`).
 //!
-//! The rows are written at the attempt's ballot, and only once the value that they derive from is known to be chosen. Rows left
-//! by a failed attempt are harmless, because the key's value alone decides which rows count.
+//! These rows are derived from the key's current value, so they are written only once a majority is known to hold that value.
+//! They get the attempt's ballot. Rows left by a failed attempt are harmless, because the key's value alone decides which rows
+//! are valid.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
 use super::{EncodedValue, Proposal, STRAGGLER};
@@ -18,13 +19,13 @@ pub(super) enum RowsFirst {
     Done(Step),
     /// More promises have arrived: decide again.
     DecideAgain,
-    /// The value that the rows derive from is not known to be chosen, so no row was written. This step gets that value chosen,
-    /// and ends the attempt.
+    /// No row was written, because the rows derive from the key's current value, and a majority may not hold that value yet. The
+    /// contained step writes that value to a majority, and ends the attempt.
     Settle(Step),
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Writes the rows, so that the new value can be proposed.
+    /// Writes the rows of older versions that must be durable before the key's new value is proposed.
     pub(super) async fn write_rows_first(&mut self, rows: Vec<RowWrite>) -> RowsFirst {
         if !self.proposer.view().is_some_and(|view| view.is_settled) {
             if self.await_late_promises(|view| view.is_settled).await {
@@ -74,8 +75,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             body,
         };
         let claim = Claim {
-            // Send the row like a repair, without a birth time. It only copies data that clients have stored already, so neither
-            // the operation's age nor a full disk may block it.
+            // Send the row like a repair, without the operation's start time. The row only copies data that clients have stored
+            // already, so neither the operation's age nor a full disk may block it.
             born: None,
             ..self.claim(false)
         };

@@ -1,8 +1,9 @@
-//! Decides how long a Prepare or Accept waits for its last replica when the other replicas are split between us and a competing
-//! writer (docs/internals/design/register.md). No IO.
+//! Decides how long a Prepare or Accept waits for its last replica, when some of the other replicas have voted for us and some
+//! for a competing writer (docs/internals/design/register.md). No IO.
 //!
-//! The wait must be short, because the last replica may hang. Meanwhile the promises that we hold delay other writers, and their
-//! writes push the record of ours out of the value's history.
+//! The last replica may hang, and a long wait does harm in two ways. The promises that we hold delay other writers. And their
+//! writes push our operation off the value's short list of recent operations, so that we can no longer tell whether it was
+//! applied.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Clock;
@@ -41,8 +42,8 @@ impl VoteSplit {
         now: Instant,
         deadline: Instant,
     ) -> Instant {
-        // A promise later than `reach` comes from a wrong clock. A quick retry would not help, because its ballot would be too
-        // low as well.
+        // A refusal counts as a competing writer only if the promised ballot is at most `reach`. A later ballot comes from a
+        // wrong clock. A quick retry would not help then, because our next ballot would be too low as well.
         let reach = self.ballot.time.plus_ms(Clock::REACH_MS);
         self.has_rival |=
             refusal.is_some_and(|it| it.reason == Reason::Promised && it.past.time <= reach);

@@ -1,8 +1,11 @@
-//! Which of an operation's Accepts may still have been applied (docs/internals/design/register.md).
+//! Tracks which of an operation's Accepts may have been applied (docs/internals/design/register.md).
 //!
-//! A retry learns whether it was applied from the value's history, which lists only the last few operations. A proposal that
-//! reads version rows is slower than a PUT, and can lose to another gateway so often that the history no longer reaches back to
-//! its first Accept. But the history only has to reach back to the first Accept that is not known to have failed.
+//! A retry learns whether an earlier attempt was applied from the value's history, which lists only the last few operations. A
+//! proposal that reads older versions is slower than a PUT. It can lose to another gateway so often that the history no longer
+//! reaches back to its first Accept, and its outcome would then be unknown.
+//!
+//! This module avoids that by forgetting the Accepts that are known to have failed. The history then only has to reach back to
+//! the oldest remaining Accept.
 
 use ringfort_ring::ballot::Ballot;
 use std::collections::BTreeMap;
@@ -24,11 +27,12 @@ impl UnresolvedAccepts {
         self.0.get(&ballot).cloned()
     }
 
-    /// Returns whether the operation is certainly not part of a value that has no record of it. That is so if the value's
-    /// history, which reaches back to `since`, covers every Accept that may have been applied.
+    /// Given that the current value's history does not list this operation, returns whether that proves that the operation was
+    /// not applied. The history is complete only above the ballot `since`. So the proof holds if every Accept that may have
+    /// succeeded has a higher ballot.
     ///
-    /// `chosen` is the ballot at which the value is known to be chosen, if any. After a successful proof, Accepts below that
-    /// ballot can never be applied, so they are forgotten.
+    /// `chosen` is the ballot at which a majority is known to hold the value, if any. After a successful proof, Accepts below
+    /// that ballot can never be applied, so they are forgotten.
     pub(super) fn prove_absent(&mut self, since: Ballot, chosen: Option<Ballot>) -> bool {
         self.0.retain(|_, count| count.load(Ordering::Relaxed) > 0);
         let is_absent = self.0.keys().all(|ballot| since < *ballot);

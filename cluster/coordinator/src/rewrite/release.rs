@@ -1,7 +1,9 @@
-//! Releases the body that a swap has replaced (a *retired* body) for deletion, once no replica refers to it.
+//! Allows a version's old body to be deleted after a rewrite has replaced it. Such a *retired* body is kept until no replica
+//! refers to it.
 //!
-//! A majority is not enough. After `unsafe-recover`, a replica that had missed the swap would refer to the old chunks, and garbage
-//! collection would delete the new ones.
+//! Waiting for a majority would not be enough. If that majority were lost, `unsafe-recover` could continue from a replica that
+//! had missed the rewrite. That replica would refer to the deleted old chunks, and garbage collection would delete the new ones
+//! too.
 
 use crate::versions::row_key;
 use crate::{BucketRef, Coordinator, WriteError};
@@ -19,15 +21,14 @@ use std::time::Duration;
 /// has it.
 const PAUSES_MS: [u64; 4] = [2, 10, 50, 250];
 
-/// What one replica holds of a register: the accepted ballot, and the owners of the object in that value.
+/// What one replica holds of a register: the accepted ballot, and the writes or uploads that stored the object's body.
 type ReplicaValue = (Ballot, Vec<BodyOwner>);
 
 impl Coordinator {
-    /// Releases those of a key's retired (swapped-out) bodies that no replica refers to any more, and returns their owners. The
-    /// caller may then delete their chunks. Other retired bodies wait for a later call.
+    /// Stops protecting the old bodies that rewrites of this key have replaced, and returns their owners. The caller may then
+    /// delete their chunks. A body that some replica may still refer to stays protected until a later call.
     ///
-    /// # Errors
-    /// As [`Coordinator::propose`].
+    /// # Errors As [`Coordinator::propose`].
     #[boxed]
     pub async fn release_retired(
         &self,
@@ -36,7 +37,8 @@ impl Coordinator {
     ) -> Result<Vec<BodyOwner>, WriteError> {
         let read = self.read::<KeyState>(bucket, key, false).await?;
         let retired = read.state.unwrap_or_default().rewrites().retired;
-        // A replica at this ballot or above has the swap, because every later value derives from the chosen one.
+        // The value that we just read includes the switch to the new body, and every later value derives from it. So any replica
+        // at this ballot or above knows of the switch.
         let holds_swap = |(accepted, _): &ReplicaValue| *accepted >= read.ballot;
         if retired.is_empty() || !self.await_all_replicas(bucket, key, &holds_swap).await {
             return Ok(Vec::new());
@@ -60,8 +62,11 @@ impl Coordinator {
         Ok(released)
     }
 
-    /// Writes the version's row again if it still refers to the old body on any replica. Returns whether all replicas are now
-    /// clear of that body. Even the newest version can have a row: from a failed write, or from before it became current again.
+    /// Makes sure that a version's own row no longer refers to the replaced `body`, by writing the row again if necessary.
+    /// Returns whether that is now true on all replicas.
+    ///
+    /// Normally only older versions have their own row. But the newest version can have one too, left by a failed write, or from
+    /// a time when a newer version existed.
     async fn clear_row(
         &self,
         bucket: BucketRef,
@@ -102,7 +107,7 @@ impl Coordinator {
     }
 
     /// Reads a row from every replica. Returns `None` unless all answer under the same layout. Also returns `None` while the
-    /// partition moves, because a new member may be copying an older value.
+    /// partition is moving to other disks, because a new disk may be copying an older value.
     async fn read_all_replicas(
         &self,
         bucket: BucketRef,

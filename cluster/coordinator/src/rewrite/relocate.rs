@@ -1,4 +1,5 @@
-//! Finds bodies that are not where a new write would put them.
+//! Finds object bodies that are stored differently than a new write would store them, for example replicated instead of
+//! erasure-coded.
 
 use crate::destination::{ChunkSpec, code_of};
 use crate::{BucketRef, Coordinator, ReadError};
@@ -13,7 +14,7 @@ use ringfort_types::sealed::{ChunkSeal, Salt};
 use ringfort_wire::seal::mac;
 use ringfort_wire::task::boxed;
 
-/// What moving a body would change.
+/// How an object's body is stored now, and how it would be stored after moving to where its storage class keeps new bodies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relocation {
     /// How the body is stored now, for example `inline`, `3 replicas` or `4+2`.
@@ -28,10 +29,9 @@ pub struct Relocation {
 
 impl Coordinator {
     /// Describes the move that would put a version's body where its storage class keeps new bodies. Returns `None` if the body is
-    /// there already, or in a tier. A body in chunks never becomes inline again.
+    /// there already, or in a tier (an external store). A body in chunks never becomes inline again.
     ///
-    /// # Errors
-    /// If the cluster has not formed, or the chunk list cannot be read.
+    /// # Errors If the cluster has not formed, or the chunk list cannot be read.
     #[boxed]
     pub async fn plan_relocation(
         &self,
@@ -91,11 +91,12 @@ impl Coordinator {
     }
 }
 
-/// Converts a sealed inline body into a chunk without decrypting it. Both forms have the same frames; only the salt moves, into
-/// the chunk's digest. The caller must give the chunk an id.
+/// Converts an encrypted inline body into a chunk without decrypting it. Both forms have the same ciphertext. Only the salt
+/// moves, from the start of the inline body into the chunk's digest. The caller must give the chunk an id.
 ///
 /// # Errors
-/// If the body is empty, or not as long as its head says.
+///
+/// If the body is empty, or its length does not match `head`.
 pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Result<(ChunkRef, Bytes), ReadError> {
     let damaged = || ReadError::Corrupt("a sealed inline body has the wrong length".to_owned());
     let whole = inline

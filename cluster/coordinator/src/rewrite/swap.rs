@@ -1,4 +1,5 @@
-//! Checks whether a version's body may still be swapped, and applies the swap to the key's value. No IO.
+//! The last step of a rewrite: checks that a version's body may still be replaced by the newly stored one, and makes that change
+//! in the key's value. No IO.
 
 use crate::{Missing, VersionEdit};
 use bytes::Bytes;
@@ -8,20 +9,20 @@ use ringfort_types::part_digests::PART_DIGESTS_TAG;
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use std::collections::HashSet;
 
-/// The extensions that change with a version's storage.
+/// The optional fields of an object's metadata that describe how it is stored, and so are replaced together with its body.
 const STORAGE_TAGS: [ExtensionTag; 3] = [
     ExtensionTag::KMS_LABEL,
     ExtensionTag::STORAGE_CLASS,
     PART_DIGESTS_TAG,
 ];
 
-/// A change to how a version is stored. The new head either keeps the old owner and all its stored bytes, or has a new owner and
-/// none of the old chunks.
+/// A change to how an object version is stored. There are two kinds. Either `new` keeps all the stored bytes and their owner (the
+/// write or upload that stored them), or it has a new owner and none of the old chunks.
 #[derive(Debug)]
 pub struct BodySwap<'a> {
-    /// The version as the rewrite has read it.
+    /// The version's metadata, as it was read before the change was prepared.
     pub old: &'a ObjectHead,
-    /// The new head. Only its fields about storage are used, because tags and locks may have changed meanwhile.
+    /// The version's new metadata. Only its fields about storage are used, because tags and locks may have changed meanwhile.
     pub new: &'a ObjectHead,
     /// The new inline body, if the swap replaces the stored bytes. Only a key's newest version can get one.
     pub inline: Bytes,
@@ -39,14 +40,15 @@ pub struct ClassChange {
     pub is_current: bool,
 }
 
-/// How a swap ended. Unless it is `Swapped`, nothing will ever refer to the new body.
+/// The result of trying to replace a version's body. Unless it is `Swapped`, nothing will ever refer to the new body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SwapOutcome {
     /// The version has the new body.
     Swapped,
     /// The version is gone or stored differently, or the rewrite has ended. Read the version again.
     Outdated,
-    /// Too many of this key's replaced bodies still wait to be released, because some replica may refer to them.
+    /// Earlier rewrites of this key have left too many old bodies that cannot be deleted yet, because some replica may still
+    /// refer to them.
     Backlogged,
 }
 
@@ -55,8 +57,8 @@ impl BodySwap<'_> {
         self.new.owner == self.old.owner
     }
 
-    /// Checks that the swap either keeps all chunks and their owner, or replaces them all. A chunk's owner never changes, so a
-    /// version that mixed two owners' chunks would lose some to garbage collection.
+    /// Checks that the swap either keeps all chunks and their owner (the write or upload that stored them), or replaces them all.
+    /// A chunk's owner never changes, so a version that mixed two owners' chunks would lose some to garbage collection.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let ids = |head: &ObjectHead| -> HashSet<_> {
             head.body.named_chunks().map(|it| it.id).collect()
@@ -82,8 +84,8 @@ impl BodySwap<'_> {
             .ok_or("a body enters or leaves a tier under a new owner, and keeps its key there")
     }
 
-    /// Returns the rewrite's upload, which has written the new bytes. Returns `None` if the swap only drops the restored local
-    /// copy of a body in a tier.
+    /// Returns the internal upload that stored the new bytes. Returns `None` if there are no new bytes, because the body is in a
+    /// tier (an external store) and the swap only drops its restored local copy.
     fn upload(&self) -> Option<BodyOwner> {
         match self.new.only_tiered() {
             None => Some(self.new.owner),
