@@ -33,7 +33,6 @@ impl Coordinator {
     /// extra chunks, which this function stores. `key` is the key that encrypted the body's chunks.
     ///
     /// # Errors
-    ///
     /// If a chunk could not be stored. [`WriteError::Corrupt`] if the parts are encrypted but `key` is `None`, or the other way
     /// round.
     #[boxed]
@@ -185,7 +184,8 @@ impl Body {
     /// Returns the body's location and encryption key, for the object's metadata. Also returns the bytes to store inline with
     /// that metadata, which are empty if the body is in chunks.
     ///
-    /// # Errors If a long chunk list could not be stored.
+    /// # Errors
+    /// If a long chunk list could not be stored.
     #[boxed]
     pub async fn place(&self) -> Result<(PlacedBody, Bytes), WriteError> {
         if let StoredBody::Inline(plain) = &self.stored {

@@ -157,7 +157,8 @@ impl Coordinator {
     /// enough of the old members and enough of the new ones must store the chunk. Starts no further attempt once `abandoned`
     /// completes.
     ///
-    /// # Errors If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should
+    /// # Errors
+    /// If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should
     /// delete it.
     pub(super) async fn store_chunk(
         &self,

@@ -98,7 +98,6 @@ impl Coordinator {
     /// bytes.
     ///
     /// # Errors
-    ///
     /// The reason why the bytes must be read and stored again instead.
     pub fn check_link(&self, source: &ChunkRef, class: Option<&str>) -> Result<(), MoveReason> {
         let layout = self.layout().filter(|_| self.may_link());
@@ -118,7 +117,8 @@ impl Coordinator {
     /// Stores a copy of each of these sealed chunks, as durably as an upload would. If it fails or is cancelled, the copies are
     /// deleted.
     ///
-    /// # Errors If a chunk could not share its stored bytes with its copy, and reading or storing its bytes failed too.
+    /// # Errors
+    /// If a chunk could not share its stored bytes with its copy, and reading or storing its bytes failed too.
     #[boxed]
     pub async fn copy_chunks(
         &self,

@@ -131,7 +131,8 @@ impl Coordinator {
     /// Checks that a chunk is available, by reading one byte from a replica. For an erasure-coded chunk, reads one byte from each
     /// of enough fragments.
     ///
-    /// # Errors As [`Self::read_chunk`].
+    /// # Errors
+    /// As [`Self::read_chunk`].
     #[boxed]
     pub async fn probe_chunk(&self, chunk: ChunkRef) -> Result<(), ReadError> {
         let range = chunk.len.saturating_sub(1)..chunk.len;

@@ -36,7 +36,8 @@ impl Coordinator {
     /// Makes sure that every write that began under older settings of the bucket has either taken effect or never will. These are
     /// the writes that carry a lower generation than `bucket.generation`. Reads no rows if the replicas' checksums agree.
     ///
-    /// # Errors If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
+    /// # Errors
+    /// If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
     #[boxed]
     pub async fn settle_earlier_writes(&self, bucket: BucketRef) -> Result<(), ReadError> {
         let view = self.view().ok_or_else(|| {

@@ -14,7 +14,8 @@ use std::collections::HashSet;
 impl Coordinator {
     /// Clears the stored state of a part whose multipart upload has ended. Returns whether there was anything to empty.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn empty_part(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, PartState>| match seen.state {
@@ -37,7 +38,8 @@ impl Coordinator {
     /// Clears the stored state of a key whose bucket has been deleted for good, so that no client can reach the key's data any
     /// more. Returns whether there was anything to empty.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn empty_key(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, KeyState>| match seen.state {

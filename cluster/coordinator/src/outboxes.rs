@@ -108,8 +108,8 @@ impl FeedSurvey {
 }
 
 impl Coordinator {
-    /// Asks every node about the unpublished events of all buckets. `marks` has the change mark from each disk's previous answer.
-    /// Returns `None` until the cluster has formed.
+    /// Asks every node about the unpublished change events of all buckets. `marks` holds, for each disk, the count of changes to
+    /// feed logs that the disk reported in its previous response. Returns `None` until the cluster has formed.
     #[boxed]
     pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
         let view = self.view()?;
@@ -154,7 +154,8 @@ impl Coordinator {
 
     /// Removes the events up to and including `published` from a key's outbox, where change events wait to be published.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn clear_outbox(
         &self,

@@ -35,7 +35,8 @@ impl Coordinator {
     /// Returns a reference to a row's bucket, with the newest generation (version of the bucket's settings) that the row's
     /// replicas report. `held` is the generation to try first.
     ///
-    /// # Errors If no replica answers, or the generation keeps changing.
+    /// # Errors
+    /// If no replica answers, or the generation keeps changing.
     #[boxed]
     pub async fn bucket_of_row(
         &self,
@@ -57,7 +58,8 @@ impl Coordinator {
     /// Returns which of the chunks that `owner` (a write or upload) has stored are still in use. Finds out with a linearizable
     /// read of the object's key. `held` is the caller's best guess at the bucket's generation (the version of its settings).
     ///
-    /// # Errors If the read fails.
+    /// # Errors
+    /// If the read fails.
     #[boxed]
     pub async fn owned(&self, owner: &ChunkOwner, held: Generation) -> Result<Owned, ReadError> {
         let row = RowKey::object(owner.bucket, owner.key.clone());
@@ -105,7 +107,8 @@ impl Coordinator {
     /// For each write or upload in `owners`, returns which of its chunks are still used by some version of `key`. `state` is the
     /// key's current value. Searches the key's versions only once for all owners.
     ///
-    /// # Errors If fetching a body's chunk list or listing the key's versions fails.
+    /// # Errors
+    /// If fetching a body's chunk list or listing the key's versions fails.
     #[boxed]
     pub async fn named_by(
         &self,

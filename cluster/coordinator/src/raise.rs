@@ -26,7 +26,8 @@ impl Coordinator {
     /// Stores `generation`, the new version number of the bucket's settings, durably on a majority of each of the bucket's
     /// partitions, with one request per disk.
     ///
-    /// # Errors [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
+    /// # Errors
+    /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
         self.raise_on(bucket, generation, Reach::Majority).await

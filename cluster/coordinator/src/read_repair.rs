@@ -249,7 +249,8 @@ impl Coordinator {
     /// Reads a row from all its replicas, and repairs those that lag. If the newest write has reached only a minority, runs a
     /// Paxos round instead, so that a majority agrees on one value.
     ///
-    /// # Errors If the replicas do not answer: try again later.
+    /// # Errors
+    /// If the replicas do not answer: try again later.
     #[boxed]
     pub async fn repair_row(
         &self,
@@ -295,7 +296,8 @@ impl Coordinator {
     /// original Accept would not help, because that replica already has the ballot. `held` is the caller's best guess at the
     /// bucket's generation (the version of its settings).
     ///
-    /// # Errors If no majority answers, or no replica that answers can read the body: try again later.
+    /// # Errors
+    /// If no majority answers, or no replica that answers can read the body: try again later.
     #[boxed]
     pub async fn rewrite_row(
         &self,

@@ -28,7 +28,8 @@ impl Coordinator {
     ///
     /// With `needs_room`, fails at once if the disks are full, because they would refuse the final swap.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn open_rewrite(
         &self,
@@ -55,7 +56,8 @@ impl Coordinator {
     /// Records that the rewrite of an object's body is still in progress, so that it does not expire. Returns `false` if the
     /// rewrite has already ended.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn renew_rewrite(
         &self,
@@ -111,7 +113,8 @@ impl Coordinator {
     /// Whether some process is storing this version's body anew. Such a rewrite counts only if it was started or renewed within
     /// the last `age_ms`, by the replicas' clocks.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn is_being_rewritten(
         &self,

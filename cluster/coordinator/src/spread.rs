@@ -1,7 +1,9 @@
-//! Decides whether a bucket's small bodies stay in its rows (docs/internals/design/bodies.md).
+//! Decides whether a bucket's small bodies are stored inline in its metadata rows, or as chunks
+//! (docs/internals/design/bodies.md).
 //!
-//! Rows live only on the disks of the bucket's shards, while chunks go to all disks by weight. So bodies stay inline only if the
-//! shards fill the disks almost as evenly as chunks would. Readers follow the manifest, so gateways need not agree on this.
+//! Rows live only on the disks of the bucket's shards, while chunks are spread over all disks by weight. So bodies stay inline
+//! only if the shards fill the disks almost as evenly as chunks would. Gateways need not agree on this, because each object's
+//! metadata says where its body is.
 
 use super::{BucketRef, Coordinator};
 use ringfort_ring::id::{PartitionId, Shard};
@@ -10,12 +12,13 @@ use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::id::BucketId;
 
-/// The size limit for inline bodies in a bucket whose shards cover the disks unevenly. For smaller bodies, the overhead of a
-/// chunk would outweigh the bytes that it spreads.
+/// The size limit for inline bodies in a bucket whose shards cover the disks unevenly. Larger bodies go into chunks, which spread
+/// over all disks. For smaller bodies, that is not worth the overhead of a chunk.
 const UNEVEN_INLINE_MAX_BYTES: usize = 4 * 1024;
 /// A bucket's shards count as covering the disks evenly if no disk has more than this percentage of its fair share.
 const EVEN_PERCENT: usize = 125;
-/// Limits the search for a new bucket's id: the number of ids tried, times the bucket's shards, is at most this.
+/// Limits the search for a bucket id that spreads a new bucket's shards evenly over the disks. The search tries `PLACEMENTS_MAX /
+/// shards` ids at most.
 const PLACEMENTS_MAX: u16 = 8_192;
 const CACHED_LIMITS_MAX: usize = 4_096;
 
@@ -45,13 +48,14 @@ impl DiskShares {
         Self { partitions, total }
     }
 
-    /// Returns the total number of members over all the partitions that take new `STANDARD` chunks.
+    /// Returns the number of (partition, disk) pairs among the partitions that take new `STANDARD` chunks. For example, 10
+    /// partitions with 3 replicas each give 30.
     #[must_use]
     pub const fn members(&self) -> usize {
         self.total
     }
 
-    /// The part of `amount` that falls to the disk with this index.
+    /// Returns the share of `amount` that the disk with this index gets, if `amount` is spread like new `STANDARD` chunks.
     #[must_use]
     pub fn part_of(&self, disk: usize, amount: u128) -> u128 {
         amount * self.partitions[disk] as u128 / self.total.max(1) as u128
@@ -140,7 +144,8 @@ mod tests {
     use ringfort_ring::id::{ClusterId, DiskId, NodeId};
     use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 
-    /// How many of 20 new buckets keep the usual inline limit on a node with disks of these weights.
+    /// Picks ids for 20 new buckets on a node whose disks have these weights. Returns how many of the buckets are spread evenly
+    /// enough to keep the usual size limit for inline bodies.
     fn even_buckets(weights: &[u64], shards: u16) -> usize {
         let disks = (1..).zip(weights).map(|(id, weight)| DiskSpec {
             id: DiskId::from_u128(id),

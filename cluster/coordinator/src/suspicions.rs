@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use tokio::sync::Notify;
 
-/// How many suspicions from one source may wait. They take at most a megabyte.
+/// How many reports of suspected damage from one source, such as reads or rebuilds, may be queued. They take at most a megabyte.
 const WAITING_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -27,11 +27,12 @@ struct Queues {
     has_overflowed: bool,
 }
 
-/// The reports of suspected damage that the damage log's job takes at once.
+/// A batch of reports of suspected damage, for the background job that maintains the damage log.
 pub struct SuspicionBatch {
-    /// The oldest suspicions from each source.
+    /// The oldest queued reports from each source, such as reads or rebuilds.
     pub suspicions: Vec<Suspicion>,
-    /// Whether a full queue has dropped suspicions since the last batch. Only a check of all versions finds that damage again.
+    /// Whether any report was dropped since the last batch, because its queue was full. Only a check of all object versions can
+    /// then find that damage again.
     pub has_overflowed: bool,
 }
 
@@ -66,15 +67,16 @@ impl Queues {
 }
 
 impl Coordinator {
-    /// Reports that a version may be lost, without waiting. If the queue is full, drops the report, and all versions are verified
-    /// instead.
+    /// Reports that an object version's data may be lost. Never waits. If the queue is full, the report is dropped, and the
+    /// overflow triggers a check of all versions instead.
     pub fn suspect_damage(&self, suspicion: Suspicion) {
         let suspicions = &self.inner.suspicions;
         suspicions.queues.lock().add(suspicion);
         suspicions.added.notify_one();
     }
 
-    /// Waits until the queue for `found_by` has room for a suspicion. This is for scans that can afford to wait. Cancel-safe.
+    /// Waits until the queue for `found_by` has room for another report of suspected damage. This is for scans that can afford to
+    /// wait. Cancel-safe.
     pub async fn room_for_suspicion(&self, found_by: FoundBy) {
         let suspicions = &self.inner.suspicions;
         loop {
@@ -87,14 +89,14 @@ impl Coordinator {
         }
     }
 
-    /// How many suspicions wait in this process.
+    /// Returns how many reports of suspected damage are queued in this process.
     #[must_use]
     pub fn suspicions_waiting(&self) -> usize {
         let queues = self.inner.suspicions.queues.lock();
         queues.waiting.values().map(VecDeque::len).sum()
     }
 
-    /// Waits for suspicions, and takes about `count` of them. Cancel-safe.
+    /// Waits for reports of suspected damage, and takes about `count` of them. Cancel-safe.
     pub async fn next_suspicions(&self, count: usize) -> SuspicionBatch {
         let suspicions = &self.inner.suspicions;
         while self.suspicions_waiting() == 0 {

@@ -276,7 +276,7 @@ async fn a_listing_that_meets_only_deleted_keys_in_its_time_goes_on_behind_them(
         assert_eq!(page.next, Some(After::Key(format!("k{n}"))));
         query.after = page.next.unwrap();
     }
-    // A caller that can continue only from an entry gets an error, because an empty page would look like the end.
+    // Callers of `list` continue from a page's last entry, so an empty page would look like the end. They get an error instead.
     let page = rig.coordinator.list(BUCKET, &query).await;
     assert!(matches!(page, Err(ReadError::NotEnoughReplicas(_))));
 }

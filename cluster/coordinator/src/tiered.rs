@@ -9,12 +9,13 @@ use ringfort_types::manifest::ChunkRef;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 
-/// How many possibly unused bodies may wait for a check. Any more are left to the tier's scan.
+/// How many possibly unused bodies in tiers (external stores) may be queued for a check. Any more are dropped, and found later by
+/// a scan of the tier.
 const SUSPECTS_MAX: usize = 100_000;
-/// The memory of one download from a tier: a frame, and the connection's buffer.
+/// The memory for one download from a tier (an external store): one block of ciphertext, and the connection's buffer.
 const DOWNLOAD_BYTES: usize = 192 << 10;
 
-/// A body in a tier that its version may no longer need. It must be checked before it is deleted.
+/// A body in a tier (an external store) that its object version may no longer need. It must be checked before it is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuspectBody {
     /// The name of the tier that holds the body.
@@ -23,7 +24,8 @@ pub struct SuspectBody {
     pub id: UploadId,
     /// The body's size in bytes.
     pub size: u64,
-    /// An era in which the body's version or upload still existed. The era counts the cluster's runs of `unsafe-recover`.
+    /// The cluster's era at a time when the body's version or upload still existed. The era is a counter that each run of
+    /// `unsafe-recover` increments.
     pub era: Era,
 }
 
@@ -43,7 +45,7 @@ impl Default for Suspects {
 }
 
 impl Coordinator {
-    /// Asks this process's tier job to check whether a body is still needed.
+    /// Asks this process's background job to check whether a body in a tier (an external store) is still needed.
     pub fn suspect_tiered(&self, body: SuspectBody) {
         if self.inner.suspects.sender.try_send(body).is_err() {
             tracing::debug!(

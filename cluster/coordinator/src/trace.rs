@@ -71,8 +71,8 @@ impl Coordinator {
     pub async fn report_traces(self) {
         let tracer = self.tracer();
         let pulse = Pulse::new(self.environment().now_ms());
-        // The board that gets the requests of each watched query. There is only one, so that no reader sees a request twice.
-        // `None` stands for this process's own board.
+        // For each query that a reader follows live, the control node to which we send the matching requests. Each query has only
+        // one, so that no reader sees a request twice. `None` means that the requests stay in this process.
         let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
         let blank = |it: &(TraceQuery, TracePage)| (it.0.clone(), TracePage::default());
 
@@ -93,7 +93,8 @@ impl Coordinator {
                 (pages, ReportTraceRequest { kept, ..report })
             };
 
-            // Report to every board. Each replies with the queries that its readers are watching.
+            // Report to this process's own trace board and to every control node. Each replies with the queries that its readers
+            // are following live.
             let sent = Vec::from_iter(pages.iter().map(|it| (it.0.clone(), it.1.matched())));
             let is_for = |query: &TraceQuery, board| routes.contains(&(query.clone(), board));
             let mut report_for = |board| ReportTraceRequest {
@@ -114,7 +115,8 @@ impl Coordinator {
                 }
             }
 
-            // Keep a page for each query that is still watched. Requests sent to a silent board count as dropped.
+            // Keep a page for each query that is still watched. If a control node did not respond, count the requests that we
+            // sent to it as dropped.
             routes = wanted;
             {
                 let pages = &mut tracer.unsent.lock().pages;
@@ -158,7 +160,8 @@ impl Coordinator {
             if query.watch.is_some() {
                 page.merge(other);
             } else if other.matched() >= page.matched() {
-                // Slow and failed requests are sent to every board, so use only the board that has the most.
+                // Every control node gets the same slow and failed requests, so merging the pages would duplicate them. Use the
+                // page with the most matches.
                 page = other;
             }
         }

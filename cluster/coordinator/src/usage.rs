@@ -83,7 +83,7 @@ impl Coordinator {
 /// it, and whatever is on a majority is counted.
 fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<Usage> {
     let layout = &place.view.layout;
-    // While the partition moves, use only its old members. New members have not copied everything yet.
+    // While the partition is moving to other disks, use only the old disks' counts. The new disks have not copied everything yet.
     let holders = layout.old_members(place.partition);
     let holders = holders.unwrap_or_else(|| place.rule.members());
     let disks = holders.iter().filter_map(|holder| said.get(&holder.disk));

@@ -1,4 +1,5 @@
-//! Versioned keys: the rows that a change must write, and queries that only repair needs.
+//! Support for keys with several versions. The key's value holds the newest version, and each older version has a row of its own.
+//! This module builds the writes of those rows, and reads older versions.
 
 mod apply;
 mod edit;
@@ -18,8 +19,9 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 
-/// Completes the `write` of a key's new version. Adds the rows that must be written first, such as the copy of the version that
-/// it replaces. Also stamps the new version with the bucket's generation, for snapshots.
+/// Extends the `write` of a key's new version with the rows that must be written first. For example, the version being replaced
+/// is copied to a row of its own. Also stores the bucket's generation (a counter that each snapshot increments) in the new
+/// version, so that earlier snapshots do not show it.
 #[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
@@ -69,8 +71,9 @@ pub fn behind_rows<R>(
     }
 }
 
-/// Returns the rows to write for a version that is inserted below its key's newest: the version's own row, and then its alias
-/// row, if it has one. `version` is a state that holds only that version.
+/// Returns the rows to write when inserting a version that is older than its key's newest. The first is the version's own row. An
+/// alias row may follow, which maps the id that the version had in another store to this version. `version` is a state that holds
+/// only the inserted version.
 #[must_use]
 pub fn inserted_rows(
     key: &RowKey,
@@ -79,7 +82,7 @@ pub fn inserted_rows(
     mut version: KeyState,
     body: InlineBody,
 ) -> Vec<RowWrite> {
-    // Stamp the version with the current generation. However old its date and id are, no existing snapshot may show it.
+    // Mark the version as written after all existing snapshots. None of them may show it, however old its date and id are.
     version.set_stamp(Stamp {
         generation: seen.generation.unwrap_or_default(),
         ..Stamp::default()
@@ -92,11 +95,11 @@ pub fn inserted_rows(
     [row].into_iter().chain(alias).collect()
 }
 
-/// Builds the write that copies a key's newest version to its own row. `until` is the generation in which the version is
-/// replaced.
+/// Builds the write that copies a key's newest version to a row of its own. `until` is the bucket's current generation (a counter
+/// that each snapshot increments). The row stores it as the point at which the version was replaced.
 ///
-/// Every copy records `until`, even if this proposal replaces nothing. The copy may overwrite that of a competing writer, whose
-/// new version can still take effect.
+/// The row gets `until` even if this proposal does not replace the version. A competing writer may be replacing it, and our write
+/// may overwrite the row that the other writer has made.
 fn row_of_newest(
     key: &RowKey,
     state: &KeyState,
@@ -174,8 +177,9 @@ impl Coordinator {
         Ok(state.resolve_kept_row(id, row.state))
     }
 
-    /// Returns the time since which the versions before `version` have been noncurrent. That is when `version` was created,
-    /// unless it is a null version that overwrote earlier null versions. Then the first of those counts.
+    /// Returns the time since which the versions before `version` have been noncurrent. That is when `version` was created, with
+    /// one exception. A null version (one written while versioning is off) may have overwritten earlier null versions. The result
+    /// is then the creation time of the first of those.
     ///
     /// # Errors
     /// If the read fails.
@@ -202,7 +206,8 @@ impl Coordinator {
     }
 
     /// Lists up to `limit` (at most 1,000) versions of one key that are older than `id`, newest first. They include the current
-    /// version if it is older than `id`. Asks only the key's replicas, and has no deadline for skipping removed versions.
+    /// version if it is older than `id`. Asks only the key's replicas, and keeps going however many removed versions it has to
+    /// skip.
     ///
     /// # Errors
     /// If the listing fails.

@@ -32,7 +32,7 @@ pub(super) struct ClusterView {
     first_used: Instant,
 }
 
-/// Where a row or chunk lives, in one epoch.
+/// Where a row or chunk is stored according to one version of the layout: its partition, and that partition's replicas.
 #[derive(Clone)]
 pub(super) struct Place {
     pub(super) partition: PartitionId,
@@ -198,10 +198,10 @@ impl Coordinator {
         Some(view)
     }
 
-    /// Asks for a newer layout than `known`, and waits a little for it. Call this when a replica reports another epoch.
+    /// Asks for a newer layout than `known`, and waits briefly for it. Call this when a replica's layout differs from ours.
     ///
-    /// Just after a layout change, the replica is more likely to be behind than we are, by an fsync or two, and no newer layout
-    /// will come. So the wait is limited to the age of `known`: it starts short, and doubles with each attempt.
+    /// Just after a layout change, it is probably the replica that is behind, by an fsync or two, and no newer layout will come.
+    /// So the wait lasts only as long as we have been using `known`. As a result, it starts short and doubles with each attempt.
     pub(super) async fn await_newer_layout(&self, known: &ClusterView) {
         let most = known
             .first_used

@@ -9,15 +9,16 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-/// A window adjusts its size so that a piece of work takes this long on average: a tenth of a call's timeout.
+/// A congestion window adjusts its size so that a piece of work takes this long on average: a tenth of a call's timeout.
 const LATENCY_GOAL: Duration = Duration::from_millis(500);
-/// A window shrinks below its initial size only if work takes longer than this. Slow disks need several requests in parallel, but
-/// not so many that they time out.
+/// A congestion window shrinks below its initial size only if work takes longer than this. Slow disks need several requests in
+/// parallel, but not so many that they time out.
 const LATENCY_GOAL_WHEN_SMALL: Duration = Duration::from_secs(2);
 /// A window's minimum size, as a fraction of its initial size. For chunk transfers, that is one chunk.
 const SHARE_MIN: f64 = 0.125;
-/// A full window doubles its size after this long without a success, unless a congested link explains the delay. Calls to stalled
-/// disks must not keep other calls waiting, and in an outage every client must get its error.
+/// If a congestion window is full and no work has succeeded for this long, the window doubles in size, unless a congested network
+/// link explains the delay. Otherwise calls to stalled disks would block all other calls, and during an outage, queued clients
+/// would wait instead of getting their error.
 const STALL: Duration = Duration::from_secs(2);
 /// A window that has been less than half full for this long goes back towards its initial size.
 const FORGET: Duration = Duration::from_secs(10);

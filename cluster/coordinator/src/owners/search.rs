@@ -47,7 +47,8 @@ const fn id_of(owner: &BodyOwner) -> [u8; 16] {
 impl Coordinator {
     /// Returns the id of the version of `key` whose body was stored by the write or upload `owner`, if there is one.
     ///
-    /// # Errors If reading the key or listing its versions fails.
+    /// # Errors
+    /// If reading the key or listing its versions fails.
     #[boxed]
     pub async fn version_of(
         &self,

@@ -55,7 +55,6 @@ impl Coordinator {
     /// not mention, can never take effect.
     ///
     /// # Errors
-    ///
     /// As [`Coordinator::propose`]. Older operations may then still take effect.
     pub async fn write_with_bound<S: RegisterState>(
         &self,

@@ -27,8 +27,8 @@ impl UnresolvedAccepts {
         self.0.get(&ballot).cloned()
     }
 
-    /// Given that the current value's history does not list this operation, returns whether that proves that the operation was
-    /// not applied. The history is complete only above the ballot `since`. So the proof holds if every Accept that may have
+    /// Returns `true` if this operation was certainly not applied. Call this only if the current value's history does not list
+    /// the operation. The history is complete only above the ballot `since`. So the proof holds if every Accept that may have
     /// succeeded has a higher ballot.
     ///
     /// `chosen` is the ballot at which a majority is known to hold the value, if any. After a successful proof, Accepts below

@@ -28,7 +28,8 @@ impl Coordinator {
     /// Stops protecting the old bodies that rewrites of this key have replaced, and returns their owners. The caller may then
     /// delete their chunks. A body that some replica may still refer to stays protected until a later call.
     ///
-    /// # Errors As [`Coordinator::propose`].
+    /// # Errors
+    /// As [`Coordinator::propose`].
     #[boxed]
     pub async fn release_retired(
         &self,

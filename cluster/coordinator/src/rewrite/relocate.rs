@@ -31,7 +31,8 @@ impl Coordinator {
     /// Describes the move that would put a version's body where its storage class keeps new bodies. Returns `None` if the body is
     /// there already, or in a tier (an external store). A body in chunks never becomes inline again.
     ///
-    /// # Errors If the cluster has not formed, or the chunk list cannot be read.
+    /// # Errors
+    /// If the cluster has not formed, or the chunk list cannot be read.
     #[boxed]
     pub async fn plan_relocation(
         &self,
@@ -95,7 +96,6 @@ impl Coordinator {
 /// moves, from the start of the inline body into the chunk's digest. The caller must give the chunk an id.
 ///
 /// # Errors
-///
 /// If the body is empty, or its length does not match `head`.
 pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Result<(ChunkRef, Bytes), ReadError> {
     let damaged = || ReadError::Corrupt("a sealed inline body has the wrong length".to_owned());

@@ -100,12 +100,13 @@ impl BodySwap<'_> {
         let Some(current) = edit.kept_version(version)?.and_then(|state| state.head) else {
             return Ok(SwapOutcome::Outdated);
         };
-        // The swap was applied before. Report success, or the caller would delete the chunks that the version now uses.
+        // The version already has the new body, from an earlier attempt. Report success, or the caller would delete the chunks
+        // that the version now uses.
         if !self.keeps_bytes() && current.owner == self.new.owner {
             return Ok(SwapOutcome::Swapped);
         }
 
-        // The version must still be as the rewrite found it.
+        // Give up if the version has changed since the caller read it.
         if (current.owner, &current.body) != (self.old.owner, &self.old.body) {
             return Ok(SwapOutcome::Outdated);
         }
@@ -119,18 +120,20 @@ impl BodySwap<'_> {
             return Ok(SwapOutcome::Outdated);
         }
 
-        // If the bytes change, end the rewrite and retire the old body.
+        // If the stored bytes change, close the internal upload that wrote the new ones. Also list the old body as retired, which
+        // protects it until no replica refers to it.
         let mut rewrites = edit.state().rewrites();
         if !self.keeps_bytes() {
-            // Meanwhile, a client may have asked to restore the body from its tier, or to keep the restored copy longer.
+            // Give up if the restore status has changed. A client may meanwhile have asked to restore the body from its tier (an
+            // external store), or to keep the restored copy longer.
             if !is_same(ExtensionTag::TIER_RESTORE) {
                 return Ok(SwapOutcome::Outdated);
             }
             let was_open = self
                 .upload()
                 .is_none_or(|upload| rewrites.end(upload).is_some_and(|it| it.version == version));
-            // Only the newest version can get an inline body. New chunks need a rewrite that was still open, or they may have
-            // been collected already.
+            // Only the newest version can get an inline body. New chunks are usable only if the upload that stored them was still
+            // open. Otherwise garbage collection may have deleted them.
             let is_possible = if self.new.body.is_inline() {
                 edit.is_newest(version)
             } else {
@@ -149,7 +152,7 @@ impl BodySwap<'_> {
             }
         }
 
-        // Take only the fields about storage from the new head.
+        // Take only the storage fields from the new metadata. Other fields, such as tags and locks, may have changed meanwhile.
         let mut head = ObjectHead {
             owner: self.new.owner,
             body: self.new.body.clone(),

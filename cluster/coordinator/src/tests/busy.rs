@@ -1,4 +1,5 @@
-//! A busy coordinator asks a majority first, and all readers ask the same replica for a chunk.
+//! Tests of which replicas get a request. A busy coordinator asks only a majority at first, and all reads of a chunk go to the
+//! same replica.
 
 use super::*;
 use crate::fake::node_id;
@@ -241,7 +242,7 @@ async fn a_split_vote_is_retried_without_the_silent_replica() {
     }
 }
 
-/// A cluster whose disks have queues: a row takes 60 ms, and its body 300 more.
+/// A cluster with slow disks: each request takes 60 ms, or 360 ms if it reads an inline body.
 struct Queued(FakeCluster);
 
 impl Transport for Queued {

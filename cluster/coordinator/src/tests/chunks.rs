@@ -53,13 +53,14 @@ async fn a_replica_that_lacks_a_chunk_is_told_so() {
     assert!(!has(last));
 }
 
-/// A node verifies what it reads from disk, but wrong bytes can still arrive.
+/// The coordinator must check a chunk's digest itself. A node verifies what it reads from disk, but the bytes can be corrupted
+/// after that.
 #[tokio::test]
 async fn a_chunk_that_is_not_what_its_digest_says_is_read_from_another_replica() {
     let rig = Rig::new();
     let chunk = chunk(9, b"body");
     let mut sent = [b"bent", b"body", b"BODY"];
-    // Rotate the copies, so that each is the first to be read once.
+    // Rotate the three contents among the nodes, so that each content is once on the replica that is read first.
     for _ in 0..3 {
         sent.rotate_left(1);
         for (node, data) in rig.cluster.nodes.lock().iter_mut().zip(sent) {
@@ -72,7 +73,7 @@ async fn a_chunk_that_is_not_what_its_digest_says_is_read_from_another_replica()
     }
 }
 
-/// A chunk on only one replica would be lost with that disk.
+/// An upload must fail if only one replica has stored a chunk, because losing that disk would lose the object.
 #[tokio::test(start_paused = true)]
 async fn a_body_of_which_one_replica_alone_has_a_chunk_is_not_stored() {
     let rig = Rig::new();

@@ -1,4 +1,4 @@
-//! Clocks that were wrong and are right again.
+//! Tests of writes while clocks are wrong, and after they have been corrected.
 
 use super::*;
 use ringfort_ring::hlc::Timestamp;
@@ -28,7 +28,8 @@ pub(super) fn rig() -> (Rig, Arc<HandClock>) {
     (rig, clock)
 }
 
-/// A clock that runs ahead for one write must not block later writes until that time has really come.
+/// A write that is made while the clock is ahead gets a timestamp in the future. Once the clock is corrected, later writes must
+/// not have to wait for that timestamp.
 #[tokio::test(start_paused = true)]
 async fn writes_go_on_when_a_clock_that_ran_ahead_is_right_again() {
     for ahead_ms in [10_000, 600_000, 5 * DAY_MS] {
@@ -50,7 +51,8 @@ async fn writes_go_on_when_a_clock_that_ran_ahead_is_right_again() {
     }
 }
 
-/// After a restart, disks refuse all ballots up to their recorded horizon, which a wrong clock may have left far in the future.
+/// After a restart, a disk refuses all ballots up to a stored time, its *horizon*. A wrong clock may have left that time far in
+/// the future. A write must then succeed by using a ballot beyond it.
 #[tokio::test(start_paused = true)]
 async fn writes_go_past_the_horizons_that_a_clock_has_left_behind() {
     let (rig, _clock) = rig();
@@ -65,8 +67,8 @@ async fn writes_go_past_the_horizons_that_a_clock_has_left_behind() {
     assert!(ballot.time > far && ballot.is_asked());
 }
 
-/// One disk refuses current ballots, because its horizon is in the future. The other two keep taking writes, and repair brings it
-/// every row.
+/// One disk refuses all of today's ballots, because its clock once ran a day ahead. Writes must succeed on the other two disks,
+/// and a repair must then get the row onto that disk too.
 #[tokio::test(start_paused = true)]
 async fn a_disk_whose_clock_ran_ahead_gets_what_it_misses() {
     let (rig, _clock) = rig();
@@ -86,7 +88,8 @@ async fn a_disk_whose_clock_ran_ahead_gets_what_it_misses() {
     .await;
 }
 
-/// Garbage was collected while all clocks ran ahead, so replicas refuse operations that began before a time days in the future.
+/// Garbage collection ran while all clocks were ahead, so the replicas refuse every operation that starts before tomorrow. The
+/// first write fails. The coordinator learns the cutoff from that refusal, and gives the next write a late enough start time.
 #[tokio::test(start_paused = true)]
 async fn an_operation_is_born_behind_the_bound_that_refused_the_one_before() {
     let (rig, _clock) = rig();
@@ -98,7 +101,7 @@ async fn an_operation_is_born_behind_the_bound_that_refused_the_one_before() {
     rig.put("k", "now").await.unwrap();
 }
 
-/// The date that a write would get now, and whether `time_ms` has come.
+/// Returns the date that a write would get now, and whether the replicas agree that `time_ms` has been reached.
 async fn time_seen(coordinator: &Coordinator, time_ms: u64) -> (u64, bool) {
     let (key, operation) = (row("k"), coordinator.operation(None));
     let now_ms = coordinator.environment().now_ms();
@@ -122,7 +125,8 @@ fn gateway_at(rig: &Rig, now_ms: u64) -> Coordinator {
     )
 }
 
-/// Default retention and expiry count from the date of a write, so a gateway's slow clock would shorten both.
+/// A gateway whose clock is behind must take a write's date from the replicas' clocks. Default retention and expiry count from
+/// that date, so an early date would shorten both.
 #[tokio::test(start_paused = true)]
 async fn a_slow_gateway_dates_writes_by_the_replicas() {
     let (rig, _clock) = rig();

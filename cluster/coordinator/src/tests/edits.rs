@@ -1,4 +1,5 @@
-//! Tests of removing and changing versions, at feature levels with and without overrides in the key's value.
+//! Tests of removing and changing object versions. At feature level 2, a change to an older version is written directly to that
+//! version's row. From level 3, it is first recorded in the key's value.
 
 use super::versions::row_of;
 use super::*;
@@ -100,8 +101,9 @@ impl Rig {
     }
 }
 
-/// The Accept that sets a legal hold reaches only one replica. Another writer misses it, and overwrites the version's row. Then
-/// the retry finds its own first attempt in the key's value.
+/// A legal hold on an older version must be in force once it is acknowledged, even after the following race. The write of the key
+/// reaches only one replica. Another writer misses it, and overwrites the version's row without the hold. Then the first writer
+/// retries, and finds its own first attempt in the key's value.
 #[tokio::test(start_paused = true)]
 async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     for level in LEVELS {
@@ -123,7 +125,8 @@ async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     }
 }
 
-/// One replica accepts the version's row. The others refuse it, because they have just learned that the bucket has changed.
+/// A change is written directly to an older version's row, and only one replica accepts it. The others refuse, because the
+/// bucket's settings have just changed. The outcome must be reported as unknown.
 #[tokio::test(start_paused = true)]
 async fn a_change_in_place_is_in_doubt_when_its_bucket_changes() {
     let (rig, [id, ..]) = Rig::with_versions(Level(2)).await;
@@ -259,7 +262,9 @@ async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_
     );
 }
 
-/// Another gateway overtakes the first Accept, and writes so often that the key's history no longer reaches back to it.
+/// Another gateway overtakes our first Accept, and writes so often that the key's list of recent operations no longer reaches
+/// back to it. If every replica refused that Accept, it had no effect, and the retry succeeds. If one replica was silent, the
+/// outcome is unknown.
 #[tokio::test(start_paused = true)]
 async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
     for is_one_silent in [false, true] {
@@ -297,7 +302,7 @@ async fn an_amendment_whose_body_is_lost_stays_and_blocks_no_other() {
     let waiting = rig.read_at(&row("k")).await;
     assert_eq!(tidy().await, Ok(false));
     assert_eq!(rig.read_at(&row("k")).await, waiting);
-    // A replica that has the body returns.
+    // Make the body readable again, as if a replica that has it had come back online.
     rig.set_row_body(first, "one");
     assert_eq!(tidy().await, Ok(true));
     assert!(rig.amended().await.is_empty());
@@ -400,7 +405,8 @@ async fn full_disks_take_a_new_body_only_in_another_class() {
     }
 }
 
-/// The SDK has missed the first answer, and repeats its request after another client's change.
+/// A client lifts a legal hold, but misses the response. Another client sets the hold again. When the first client's SDK repeats
+/// its request, it must get the original response, and the hold must stay.
 #[tokio::test(start_paused = true)]
 async fn a_retried_change_of_an_older_version_does_not_undo_a_later_one() {
     for level in LEVELS {

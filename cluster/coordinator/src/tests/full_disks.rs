@@ -49,8 +49,8 @@ async fn an_accept_that_every_full_disk_has_refused_is_definitely_not_written() 
     assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
 }
 
-/// Every sweep and read finds the rows that a full disk has missed. The disk must not be sent all of them each time, nor count as
-/// repaired.
+/// A full disk has missed some rows, and every repair notices that again. Once the disk has refused a row with a body, repairs
+/// must stop sending it, and must keep reporting `NoRoom`. The disk still gets small rows, such as tombstones.
 #[tokio::test]
 async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
     let rig = Rig::new();

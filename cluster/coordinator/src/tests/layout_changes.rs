@@ -1,4 +1,4 @@
-//! Which node of the control set is asked to change the layout, and how long requests wait for a change.
+//! Tests of which control node is asked to change the layout, and of how long requests wait for a new layout.
 
 use super::*;
 

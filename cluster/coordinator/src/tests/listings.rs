@@ -83,7 +83,8 @@ async fn a_replica_that_refuses_to_compare_leaves_it_to_the_others() {
     for _ in 0..30 {
         assert_eq!(list(&rig).await, KEYS);
     }
-    // The disk refuses twice: when it is first picked, and when all replicas are then asked for the same page.
+    // The disk refuses only twice, both times for the same page: when it is first picked, and when the listing falls back to
+    // asking all replicas. Later listings avoid it.
     assert_eq!(*refused.lock().unwrap(), 2);
 }
 
@@ -107,7 +108,7 @@ fn ended_upload() -> EndedUpload {
     }
 }
 
-/// The successive values of a key. The number is the time of the ballot.
+/// The stages of a key during the life of a multipart upload. Each stage's discriminant is used as the time of its ballot.
 #[derive(Clone, Copy)]
 enum Stage {
     Before = 1,
@@ -128,8 +129,10 @@ impl Stage {
     }
 }
 
-/// Lists the uploads of keys that are at these stages on the three replicas, and returns the numbers of entries and of reads.
-/// The third replica answers only reads, and `old_node` sends all its rows. Nothing may be written.
+/// Lists multipart uploads, and returns the number of entries and the number of Read requests that the listing needed.
+///
+/// Each element of `keys` gives one key's stage on each of the three replicas. The third replica fails list requests, but serves
+/// reads. `old_node` acts like older software, and also sends the rows that mention no upload. All writes fail.
 async fn list_uploads(
     keys: Vec<[Stage; 3]>,
     level: Level,
@@ -196,7 +199,7 @@ async fn a_row_of_uploads_that_one_replica_omits_is_read() {
         for (stages, expected) in [
             ([Before, Open, Open], (1, true)),
             ([Open, Forgotten, Forgotten], (0, true)),
-            // The first two replicas cannot tell whether the end was chosen.
+            // The first two replicas alone do not show whether the upload's end has reached a majority, so a read is needed.
             ([Before, Ended, Ended], (0, true)),
             ([Open, Open, Before], (1, false)),
             ([Before, Forgotten, Forgotten], (0, false)),
@@ -221,8 +224,11 @@ async fn an_older_node_does_not_cost_a_read_per_key() {
     }
 }
 
-/// If an upload's end were forgotten earlier, a listing could miss an upload that is still open. A replica that alone holds the
-/// end and a later write would omit the key, and so would a replica that has missed the upload.
+/// A key must keep mentioning an ended upload until a majority is known to have stored the end.
+///
+/// In a listing of uploads, replicas omit the keys that mention none. Suppose that only replica A has stored the end, and has
+/// then dropped the mention, while replica B has missed the upload altogether. Both would omit the key, so the listing would miss
+/// an upload that is still open.
 #[tokio::test(start_paused = true)]
 async fn the_end_of_an_upload_is_forgotten_only_once_it_is_known_to_be_chosen() {
     let rig = Rig::new();

@@ -100,7 +100,8 @@ async fn no_proposal_removes_what_is_locked() {
     assert!(rig.remove_newest().await.is_ok());
 }
 
-/// The gateway's clock runs ahead of the nodes'.
+/// The retention has expired by the gateway's clock, but not by any node's clock. All replicas refuse the removal, so it fails
+/// with `Locked` instead of an unknown outcome.
 #[tokio::test(start_paused = true)]
 async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
     let (rig, clock) = rig();
@@ -111,7 +112,8 @@ async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
     assert_eq!(rig.body().await, "kept");
 }
 
-/// One node's clock runs ahead like the gateway's, so that node accepts the removal. A repair must not spread it to the others.
+/// The retention has expired by the clocks of the gateway and of one node, so that node accepts the removal. A repair must not
+/// spread the removal to the other nodes until the retention has expired by their clocks too.
 #[tokio::test(start_paused = true)]
 async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
     let (rig, clock) = rig();

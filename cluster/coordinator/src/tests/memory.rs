@@ -8,7 +8,7 @@ use ringfort_ring::level::Level;
 use tokio::time::{sleep, timeout};
 
 const MIB: usize = 1 << 20;
-/// What a limit of 8 MiB leaves for chunks.
+/// The memory that is available for chunks if the total limit for bodies is 8 MiB.
 const POOL_BYTES: usize = 7 * MIB / 2;
 const CODES: [Option<&str>; 2] = [None, Some("2+1")];
 /// On the paused clock, only a deadlock takes this long.
@@ -71,7 +71,8 @@ async fn check(rig: &Rig, head: &ObjectHead, plain: &Bytes) {
 
 #[tokio::test(start_paused = true)]
 async fn uploads_wait_once_chunks_and_parity_fill_the_pool() {
-    // Without a code, three full chunks and a quarter chunk fit. With half as much again for parity, two and a quarter do.
+    // With replication, the memory fits three full chunks and a quarter-size one, so four uploads start. With 2+1 erasure coding,
+    // parity adds 50%, so it fits two full chunks and a quarter-size one.
     for (code, admitted) in CODES.into_iter().zip([4, 3]) {
         let (rig, start) = (rig(code), plaintext(100_000));
         let mut writers: Vec<_> = (0..10).map(|_| writer(&rig, 5 << 30)).collect();
@@ -140,7 +141,7 @@ async fn stalled_downloads_stay_within_the_limit_and_lock_nobody_out() {
         assert!(held.sum::<usize>() <= POOL_BYTES + 50 * SMALLEST_BUFFER_BYTES);
         let late = upload_quickly(&rig, &plain).await;
         sleep(Duration::from_secs(1)).await;
-        // With a code, some reads now have to decode.
+        // Remove one node's chunks. With erasure coding, some reads must then decode from parity, which needs extra memory.
         rig.cluster.nodes.lock()[0].chunks.clear();
         join_all([&head, &late].map(|head| check(&rig, head, &plain))).await;
         drop(stalled);

@@ -1,9 +1,10 @@
-//! Tests of writes that are in flight when their partition moves. The new members' floors (the ballots up to which they refuse
-//! everything) then cover the write's ballot.
+//! Tests of writes that are in flight when their partition moves to other disks. A new disk refuses all ballots up to a *floor*,
+//! and cannot tell what happened at those ballots. In these tests, that includes the ballot of the write's first attempt.
 
 use super::*;
 
-/// Loses the first Accept of a write to a new key, and raises the floors of all nodes but `stayer` to its ballot.
+/// Writes a new key while simulating a move of its partition. The write's first Accept is lost. All nodes except `stayer` then
+/// act like newly joined replicas, which refuse every ballot up to that Accept's.
 async fn put_across_a_move(
     rig: &Rig,
     stayer: Option<usize>,

@@ -1,4 +1,5 @@
-//! More clients than the nodes can serve within any timeout: all of them wait, none fails, and no work is done twice.
+//! Tests with more clients than the nodes can serve within any timeout. Requests must queue instead of failing, and no work may
+//! be done twice.
 
 use super::*;
 use crate::chunks::OutgoingChunk;

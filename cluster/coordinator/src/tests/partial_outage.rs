@@ -1,4 +1,4 @@
-//! One node is down, and with it every partition that has no other replica.
+//! Tests in which one node is down, so that the partitions whose only replica is on that node are unavailable.
 
 use super::*;
 use crate::fake::{layout, node_id};
@@ -7,7 +7,7 @@ use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_wire::message::{ClusterHealthReply, PingReply};
 
-/// 64 partitions of one replica each. Node 0 has the catalog.
+/// Returns a cluster with 64 partitions of one replica each. Node 0 has the partition with the buckets and access keys.
 fn rig() -> Rig {
     let rig = Rig::with(CoordinatorOptions {
         chunk_bytes: 4,

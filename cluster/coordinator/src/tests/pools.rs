@@ -1,4 +1,4 @@
-//! Which chunks go to a pool, and how much of them a read fetches.
+//! Tests of erasure-coded pools: which chunks are stored in them, and how much of a chunk a read fetches.
 
 use super::*;
 use ringfort_ring::level::Level;

@@ -30,8 +30,9 @@ async fn a_body_that_one_replica_cannot_read_is_written_anew_there() {
     panic!("not written anew");
 }
 
-/// A write reached only one disk, was never acknowledged, and its body is damaged there. That value cannot be written again, but
-/// the disk's promises keep reporting it. It must be discarded, because a moving partition waits for the row to be settled.
+/// A write reached only one disk, was never acknowledged, and its body is damaged there. The disk keeps reporting it as the
+/// newest value, but it cannot be copied to the other replicas. A repair must discard it. Otherwise the replicas would never
+/// agree on the row, which would block moving the partition to other disks.
 #[tokio::test(start_paused = true)]
 async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_one_before() {
     let rig = Rig::new();
@@ -56,14 +57,14 @@ async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_on
     assert_eq!(mended, Ok(RepairOutcome::Whole));
     let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
     assert_eq!(read.await.unwrap().body, "one");
-    // A chosen value is never discarded, even if every replica has lost its body.
+    // A value that a majority has accepted is never discarded, even if every replica has lost its body.
     (0..3).for_each(lose_body);
     let rewritten = rig.coordinator.settle::<KeyState>(BUCKET, &key, true);
     assert!(rewritten.await.is_err());
 }
 
-/// One node has just restarted and is not connected yet, when a second node is killed. Only the third has the write that the
-/// first missed. A read must wait for the connection, and write the value back, before it can answer.
+/// Node 1 has missed a write, and has just restarted, so it is not connected yet. Then node 2 dies, which leaves only node 0 with
+/// the write. A read must wait for node 1 to connect, and copy the value to it, before it can return.
 #[tokio::test(start_paused = true)]
 async fn a_read_waits_for_a_node_that_is_coming_back_when_another_goes() {
     let rig = Rig::new();
@@ -104,7 +105,7 @@ async fn a_row_that_waits_to_be_settled_waits_once_until_it_has_its_turn() {
     assert!(!is_waiting());
 }
 
-/// A hint must survive a delivery that fails because its node, or the other nodes, went down again.
+/// The coordinator must remember that a replica has missed a write, even if an attempt to repair it fails because nodes are down.
 #[tokio::test]
 async fn what_a_replica_missed_is_remembered_until_it_has_it() {
     let rig = Rig::new();
@@ -120,7 +121,8 @@ async fn what_a_replica_missed_is_remembered_until_it_has_it() {
     });
     let all = [1, 2, 3].map(|n| DiskId([n; 16])).into();
     rig.coordinator.deliver_hints(&all);
-    // Once all replicas have been asked, the hint has left the queue. It must then return to it.
+    // Once all three replicas have been asked, the repair has taken the missed write off the queue. The repair fails, so it must
+    // put the write back.
     until(|| asked.load(Ordering::SeqCst) == 3).await;
     until(|| waiting() == 1).await;
     rig.cluster.script(|_, _| None);

@@ -1,4 +1,4 @@
-//! Reads of chunks and parts outlast a restart, but do not wait when waiting cannot help.
+//! Tests that reads of chunks and parts keep retrying while nodes restart, but fail quickly when retrying cannot help.
 
 use super::*;
 use ringfort_wire::message::ReadPartsReply;
@@ -80,7 +80,8 @@ async fn unreachable_replicas_fail_a_read_long_before_its_deadline() {
 #[tokio::test(start_paused = true)]
 async fn replicas_that_time_out_are_asked_for_a_chunk_until_the_deadline() {
     let rig = rig_holding(b"body");
-    // Thirty attempts take over five seconds: longer than unreachable replicas are given.
+    // The first 30 attempts time out on all three replicas. That takes over five seconds, by which time a read would have given
+    // up on unreachable replicas.
     script(&rig, |_, earlier| {
         (earlier < 90).then_some(Err(CallError::TimedOut))
     });

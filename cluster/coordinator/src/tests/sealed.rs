@@ -1,4 +1,4 @@
-//! Sealed bodies: what nodes get to see, and what readers accept.
+//! Tests of encrypted bodies: nodes never see the plaintext, and readers reject a wrong key or tampered bytes.
 
 use super::*;
 use futures_util::TryStreamExt as _;

@@ -1,4 +1,5 @@
-//! All nodes behind one link of 10 Mbit/s: everything is slow, nothing fails, and little is sent twice.
+//! Tests in which all nodes are behind one network link of 10 Mbit/s. Requests must succeed, however slowly, and hardly any data
+//! may be sent twice.
 
 use super::*;
 use crate::chunks::OutgoingChunk;

@@ -39,7 +39,8 @@ fn marker(key: ObjectKey, id: Ballot) -> ListEntry {
     }
 }
 
-/// Makes two nodes list these delete markers or, with `lags`, only one. Returns a counter of the listings.
+/// Makes nodes 0 and 1 respond to list requests with `rows` as delete markers, while node 2 is down. With `lags`, node 0 lists
+/// nothing. Returns a counter of the list requests that node 1 gets.
 fn serve(rig: &Rig, rows: Vec<(ObjectKey, Ballot)>, lags: bool) -> Arc<AtomicU32> {
     let listings = Arc::new(AtomicU32::new(0));
     let counter = listings.clone();

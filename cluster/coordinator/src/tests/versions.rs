@@ -70,8 +70,8 @@ async fn the_version_before_goes_to_its_row_whole() {
     assert_eq!(rig.read_at(&row_of(second)).await.0, None);
 }
 
-/// A gateway whose clock was a day ahead died after writing the version's row, but before writing the key. So the row has a far
-/// higher ballot than the key suggests.
+/// A gateway whose clock was a day ahead died after copying a version to its own row, but before updating the key. So that row
+/// has a far higher ballot than the key. The next write must still succeed in overwriting the row.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_is_ahead_of_its_key_does_not_stop_the_next_version() {
     let (rig, clock) = rig();
@@ -93,8 +93,8 @@ async fn a_row_that_is_ahead_of_its_key_does_not_stop_the_next_version() {
     assert_eq!(rig.read_at(&row_of(first)).await.1, "one");
 }
 
-/// The old version's row must be written before the key. In the other order, a gateway that died in between would lose that
-/// version.
+/// A version must be copied to its own row before a new version replaces it in the key's value. In the other order, a gateway
+/// that died between the two writes would lose the old version.
 #[tokio::test]
 async fn no_version_takes_the_place_of_one_whose_row_is_not_there() {
     let rig = Rig::with(CoordinatorOptions {
@@ -115,8 +115,8 @@ async fn no_version_takes_the_place_of_one_whose_row_is_not_there() {
     assert_eq!(body, "one");
 }
 
-/// A value on only one replica may never take effect. If it were copied to a row, a write that never happened would appear as an
-/// old version.
+/// A version must be on a majority before it is copied to a row of its own. A version on only one replica may never take effect,
+/// and its row would then show a write that never happened as an old version.
 #[tokio::test]
 async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
     let rig = Rig::with(CoordinatorOptions {
@@ -132,7 +132,7 @@ async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
         matches!(unknown, WriteError::OutcomeUnknown(_)),
         "{unknown}"
     );
-    // From now on, only the replica that holds the value and one other answer.
+    // From now on, only two replicas respond: node 0, which holds the value, and node 1.
     let accepts = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let seen = Arc::clone(&accepts);
     rig.cluster.script(move |node, request| {
@@ -144,6 +144,6 @@ async fn what_is_not_known_to_be_chosen_is_made_so_before_it_goes_to_a_row() {
     rig.put_version("two").await.unwrap();
     let accepts = accepts.lock().clone();
     let first_row = accepts.iter().position(|is_row| *is_row);
-    // Both replicas get the key's Accept before any gets the row's.
+    // Both replicas must get the key's value before either gets the old version's row.
     assert!(first_row.is_some_and(|first| first >= 2), "{accepts:?}");
 }

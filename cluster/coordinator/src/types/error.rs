@@ -27,7 +27,7 @@ pub enum WriteError {
     /// Nothing was written: the write would remove a locked version.
     #[error("the version is locked")]
     Locked,
-    /// Nothing was written: this release cannot read the stored data.
+    /// Nothing was written: this version of the software cannot read the stored data.
     #[error("cannot read stored data: {0}")]
     Corrupt(String),
 }
@@ -44,7 +44,7 @@ pub enum ReadError {
     /// No replica has an intact copy.
     #[error("no intact copy: {0}")]
     Corrupt(String),
-    /// The tier that holds the body cannot be reached.
+    /// The tier (external store) that holds the body cannot be reached.
     #[error("{0}")]
     TierUnavailable(String),
 }

@@ -112,9 +112,10 @@ pub struct FoundVersion {
     pub original_id: Option<String>,
     /// Whether this is the newest version of its key.
     pub is_latest: bool,
-    /// The object's summary and the owner of its chunks. `None` for a delete marker.
+    /// The object's summary and the write or upload that stored its chunks. `None` for a delete marker.
     pub object: Option<(ObjectSummary, BodyOwner)>,
-    /// The bucket generations in which the version was written and replaced. They determine which snapshots hold it.
+    /// When the version was written and when it was replaced, as values of a bucket counter that each snapshot increments. This
+    /// determines which snapshots contain the version.
     pub stamp: Stamp,
 }
 

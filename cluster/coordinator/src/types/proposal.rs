@@ -1,4 +1,5 @@
-//! What a proposal sees, what it decides, and how it ends.
+//! The types of a proposal, which is an atomic read-modify-write of one key: the input of its `decide` callback, the callback's
+//! decision, and the final result.
 
 use crate::ClockBounds;
 use bytes::Bytes;
@@ -15,23 +16,24 @@ pub struct Seen<'a, S> {
     pub state: Option<&'a S>,
     /// The attempt's ballot. Anything written now is written at this ballot, and a new version gets it as its id.
     pub ballot: Ballot,
-    /// The ballot at which the value seen was accepted; zero for the empty register.
+    /// The ballot at which `state` was written, or zero if the register is empty.
     pub accepted: Ballot,
-    /// The version rows that [`Change::ReadRows`] has asked for since this value was seen.
+    /// The rows of older versions that `decide` has requested with [`Change::ReadRows`] in this attempt.
     pub rows: &'a [FoundRow],
     /// The time by the replicas' clocks. Unknown in the system bucket, where nothing expires.
     pub clocks: ClockBounds,
-    /// The bucket generation to record in new versions, which tells the snapshots that they belong to. `None` if the bucket has
-    /// no snapshots.
+    /// The bucket's generation, a counter that each snapshot increments. A new version stores this number, so that earlier
+    /// snapshots do not show the version. `None` if the bucket has no snapshots.
     pub generation: Option<Generation>,
 }
 
 impl<S> Seen<'_, S> {
     /// Returns the date that users see for this write, in milliseconds since 1970.
     ///
-    /// The date is normally the ballot's time, so that dates follow the order of writes. If the replicas demanded the ballot, it
-    /// does not come from a clock, and `now_ms` is used instead. Either time is corrected if the replicas' clocks disagree with
-    /// it. The result is never earlier than `before_ms`, the date of the write that this one replaces.
+    /// The date is normally the ballot's time, so that dates follow the order of writes. But if the ballot had to jump ahead
+    /// because the replicas refuse lower ones, its time is artificial, and `now_ms` is used instead. Either time is corrected if
+    /// the replicas' clocks disagree with it. The result is never earlier than `before_ms`, the date of the write that this one
+    /// replaces.
     #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
@@ -41,10 +43,11 @@ impl<S> Seen<'_, S> {
         self.clocks.correct(written_ms).max(before_ms)
     }
 
-    /// Whether a majority of the replicas agrees that `time_ms` has come.
+    /// Whether a majority of the replicas agrees that `time_ms` has been reached.
     ///
-    /// Replicas refuse ballots that are ahead of their clocks, so their promises vouch for the ballot's time. They skip that
-    /// check for a ballot that they demanded themselves; samples of their clocks decide in that case.
+    /// Replicas normally refuse a ballot that is ahead of their clocks, so their promises prove that the ballot's time has been
+    /// reached. They skip that check if the ballot had to jump ahead because they refuse lower ones. In that case, samples of
+    /// their clocks decide.
     #[must_use]
     pub fn has_reached(&self, time_ms: u64) -> bool {
         if self.ballot.is_asked() {
@@ -55,7 +58,8 @@ impl<S> Seen<'_, S> {
     }
 }
 
-/// What a proposal decides to do with the value seen. Evaluated again in each attempt.
+/// The result of a proposal's `decide` callback: what to do with the register's current value. The callback runs again in each
+/// attempt.
 #[derive(Debug)]
 pub enum Change<S, R> {
     /// Write this value. The coordinator fills in the value's list of recent `operations`, and adds this operation to it together
@@ -68,8 +72,10 @@ pub enum Change<S, R> {
         /// What to answer if the client retries the same request.
         answer: Vec<u8>,
     },
-    /// Write some version rows first, and then the key's new value. `then` must be a [`Change::Write`]. The rows derive from the
-    /// value seen, so if that value is not known to be chosen, the proposal first gets it chosen and decides again.
+    /// Write the rows of some older versions first, and then the key's new value. `then` must be a [`Change::Write`].
+    ///
+    /// The rows are derived from the key's current value. So if a majority is not known to hold that value, the proposal first
+    /// writes it to a majority, and then calls `decide` again.
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
@@ -82,8 +88,8 @@ pub enum Change<S, R> {
         /// The new value.
         then: Box<Change<S, R>>,
     },
-    /// Write nothing, because a condition fails or there is nothing to do. The caller gets this answer once the value seen is
-    /// known to be chosen.
+    /// Write nothing, because a condition fails or there is nothing to do. The caller gets this answer once a majority is known
+    /// to hold the value that the decision was based on.
     Refuse(R),
     /// Read these version rows, and then decide again in the same attempt.
     ReadRows(Vec<RowRead>),
@@ -163,6 +169,6 @@ pub enum Proposed<S, R> {
         /// The current value.
         state: S,
     },
-    /// The refusal is definite: nothing was written.
+    /// The `decide` callback refused to write, with this answer. It is certain that nothing was written.
     Refused(R),
 }

@@ -20,7 +20,8 @@ pub struct BucketRef {
     /// The partition to use, instead of the one that the key's shard maps to. Repair sets it, because it knows a row's partition
     /// but not the bucket's shard count.
     pub partition: Option<PartitionId>,
-    /// The bucket's newest snapshot. While the bucket has snapshots, each new version records the generation that wrote it.
+    /// The bucket's newest snapshot, identified by its generation (a counter that each snapshot increments). If this is set, each
+    /// new version stores the generation in which it was written.
     pub latest_snapshot: Option<Generation>,
     /// Whether listings and reads of versions include hidden versions: those that were deleted, but are kept for a snapshot.
     pub sees_hidden: bool,
@@ -59,7 +60,7 @@ impl BucketRef {
     }
 }
 
-/// Tells a proposal whether it may go on after its bucket has changed.
+/// Tells a write in progress whether it may continue after its bucket's settings have changed.
 pub trait BucketFollower: Sync {
     /// Looks the bucket up again, and returns its current reference. Returns `None` if the proposal must stop, because the change
     /// affects what it decides or whether it is allowed.
@@ -71,16 +72,18 @@ pub trait BucketFollower: Sync {
 /// One client operation. It stays the same across all of the coordinator's attempts.
 #[derive(Clone, Debug)]
 pub struct OperationContext {
-    /// The operation's random id and birth time.
+    /// The operation's random id and start time.
     pub id: OperationId,
     /// Identifies an SDK's retries of the same invocation. `None` if the client sent no id.
     pub invocation: Option<InvocationDigest>,
     /// Whether the operation may remove versions under governance retention.
     pub bypasses_governance: bool,
-    /// The bucket's snapshots, in ascending order. If the last is not the bucket's newest snapshot, no version can be removed.
+    /// The bucket's snapshots, in ascending order. If the list does not end with the bucket's newest snapshot, it is outdated.
+    /// The operation then removes no version, because an unknown snapshot might contain it.
     pub snapshots: Vec<Generation>,
-    /// Whether the register's value keeps a record of this operation, by which a retry is recognised. A value keeps only a few
-    /// records, so bookkeeping that is safe to repeat sets this to `false` and leaves them to clients.
+    /// Whether to add this operation to the value's list of recent operations, which lets a retry see that it was already
+    /// applied. The list is short. So internal operations that are safe to repeat set this to `false`, which leaves the room to
+    /// clients' operations.
     pub is_recorded: bool,
     /// The deadline for the answer.
     pub deadline: Instant,
@@ -98,7 +101,7 @@ pub struct UploadRef {
 /// A row as returned by a read.
 #[derive(Clone, Debug)]
 pub struct ReadRow<S> {
-    /// The chosen ballot; zero for the empty register.
+    /// The ballot at which a majority holds the value, or zero if the register is empty.
     pub ballot: Ballot,
     /// The value; `None` for the empty register.
     pub state: Option<S>,
@@ -106,7 +109,7 @@ pub struct ReadRow<S> {
     pub body: Bytes,
 }
 
-/// A stored body that no register refers to yet. Each of its chunks is on a majority.
+/// An object's data, before any metadata refers to it. If it is in chunks, each of them is already durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredBody {
     /// A small body, which is still in memory and will be stored in the key's row.

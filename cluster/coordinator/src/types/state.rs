@@ -28,13 +28,13 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     fn inline_len(&self) -> u64;
     /// Whether this value stores something that `before` does not, apart from bookkeeping. Full disks refuse such a value.
     fn adds_to(&self, before: Option<&Self>) -> bool;
-    /// Clears the time before which replicas must not accept this value, such as the end of a retention. Call it once the value
-    /// is chosen, which proves that the time has passed.
+    /// Clears the value's "not before" time. Replicas refuse a value until that time, for example if it removes a version whose
+    /// retention ends then. Call this once a majority has accepted the value, which proves that the time has passed.
     fn end_wait(&mut self);
-    /// Copies from `before` whatever must be remembered until `before` is chosen (accepted by a majority). Called when this value
-    /// replaces one that is not known to be chosen.
+    /// Called when this value replaces `before`, and a majority is not known to have accepted `before`. Carries over the
+    /// information that must not be dropped until then, such as the end of a multipart upload.
     fn keep_undecided(&mut self, before: &Self);
-    /// Checks this value against the lock on the value that it replaces.
+    /// Checks this value against the object lock on the value that it replaces.
     ///
     /// # Errors
     /// If the write would remove a locked version.
@@ -68,7 +68,7 @@ impl RegisterState for KeyState {
 
     fn adds_to(&self, before: Option<&Self>) -> bool {
         let version = |state: &KeyState| state.head.as_ref().map(|head| head.version);
-        // A version that becomes current again is stored already.
+        // If an older version becomes current because the newer one was removed, it needs no new space: it is stored already.
         if before
             .zip(version(self))
             .is_some_and(|(before, id)| before.has_noted_versions() && before.counts_row(id))
@@ -90,8 +90,10 @@ impl RegisterState for KeyState {
         Self::end_wait(self);
     }
 
-    /// Keeps the record of the last upload that ended. When listing uploads, replicas omit rows that mention no upload, open or
-    /// ended. So the last mention must stay until the upload's end is chosen (docs/internals/design/listings.md).
+    /// Keeps mentioning the last multipart upload that ended, because its end may not have reached a majority yet.
+    ///
+    /// When listing uploads, replicas omit the rows that mention no upload, open or ended. Dropping the mention too early could
+    /// therefore hide an upload that is still open (docs/internals/design/listings.md).
     fn keep_undecided(&mut self, before: &Self) {
         if self.ended.is_empty() {
             self.ended.extend(before.ended.last().cloned());
@@ -115,8 +117,8 @@ impl RegisterState for KeyState {
 /// Whether changing a version from `old` to `new` needs free space. Full disks refuse such changes, to save their reserve for
 /// deletions.
 ///
-/// Growth of the extension `exempt` does not count. Nor does growth of the records that track changes to tags, holds and ACLs, or
-/// a full disk would refuse to release a legal hold.
+/// Growth of the optional field `exempt` does not count. Nor does growth of the fields that track changes to tags, legal holds
+/// and ACLs. Otherwise a full disk would refuse to release a legal hold.
 pub(crate) fn change_needs_room(
     old: &ObjectHead,
     new: &ObjectHead,
@@ -137,7 +139,8 @@ pub(crate) fn change_needs_room(
         counted.map(|(_, bytes)| bytes.len()).sum()
     };
 
-    // A body that has moved to another storage class or to a tier is stored there already, and frees its old space.
+    // A move to another storage class or to a tier (an external store) needs no room. The new body is stored already, and this
+    // change frees the old one.
     let has_moved = new.owner != old.owner
         && (storage_class(&new.extensions) != storage_class(&old.extensions)
             || new.only_tiered().is_some());

@@ -19,10 +19,11 @@ use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// The most versions that one proposal removes. The key's value lists their ids, and must stay small enough for a full disk.
+/// The most versions that one proposal removes. The key's value lists their ids, and must stay small enough that even a full disk
+/// accepts it.
 pub const REMOVALS_MAX: usize = 32;
-/// How many ids the successive searches for a key's second newest version list. The number grows, because other writers may
-/// remove the listed versions before the proposal runs.
+/// The page sizes for successive attempts to find a key's second newest version by listing. The size grows with each attempt,
+/// because other writers may remove all the listed versions before we can use the result.
 const SEARCH_LIMITS: [usize; 6] = [1, 4, 16, 64, 256, 1_000];
 
 /// How an edit ended.
@@ -44,7 +45,7 @@ enum NoWriteReason<R> {
 struct Search {
     /// The id below which to list.
     from: Ballot,
-    /// The key's latest insertion of an older version, as the edit saw it.
+    /// The id of the version that replication last inserted into the middle of the key's history, as the edit saw it.
     inserted: Option<Ballot>,
 }
 
@@ -52,7 +53,8 @@ struct Search {
 struct Attempt<R> {
     result: R,
     removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
-    /// The answer for a client's retry, if it has to be stored separately because the key's value gets no record of the edit.
+    /// The response to give if the client retries. It is set only if the edit went directly to an older version's row. The key's
+    /// value then does not remember the request, so the response needs a separate write.
     unrecorded_answer: Option<Vec<u8>>,
 }
 
@@ -79,8 +81,9 @@ impl Coordinator {
                 Ok(edited) => return Ok(edited),
                 Err(search) => search,
             };
-            // Search between two proposals, and extend the deadline. A search through many tombstones must neither block other
-            // writes to the key nor use up the operation's time.
+            // The edit needs a listing of older versions. Make it here, outside the proposal, and extend the deadline by its
+            // duration. The listing may pass many tombstones, and must neither block other writes to the key nor use up the
+            // operation's time.
             let began = Instant::now();
             let limit = limits.next().ok_or(WriteError::Conflict)?;
             listed = Some(self.ids_below(bucket, key, search, limit).await?);
@@ -88,9 +91,10 @@ impl Coordinator {
         }
     }
 
-    /// Applies the removals and changes that a key's value records to the rows of those versions, and drops the records. A key
-    /// without versions becomes a tombstone. On full disks, only frees the rows of removed versions. Returns whether there was
-    /// anything to do.
+    /// Finishes the pending removals and changes of a key's older versions. These are first noted in the key's value. This
+    /// function writes them to the versions' own rows, and drops the notes. Returns whether there was anything to do.
+    ///
+    /// A key that has no versions left becomes a tombstone. If the disks are full, only the rows of removed versions are freed.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -108,7 +112,7 @@ impl Coordinator {
         }
     }
 
-    /// Discards the rows that a key's removed versions still have. Returns whether there were any.
+    /// Overwrites the leftover rows of a key's removed versions with tombstones. Returns whether there were any.
     async fn discard_removed_rows(
         &self,
         bucket: BucketRef,
@@ -120,7 +124,8 @@ impl Coordinator {
             let row = row_key(key, id);
             let read = self.read::<KeyState>(bucket, &row, false).await?;
             if read.state.is_some_and(|it| !it.versions().is_empty()) {
-                // A repair may have given the row a higher ballot than the key, so exceed both.
+                // The tombstone needs a ballot above both the key's and the version row's. The row's can be the higher one after
+                // a repair.
                 let past = chosen.ballot.max(read.ballot);
                 self.discard_row(bucket, &row, self.environment().ballot_past(past));
                 has_discarded = true;
@@ -251,8 +256,9 @@ impl Coordinator {
         Ok(Ok(Edited::Done(attempt.result)))
     }
 
-    /// Records a change that was written directly to a version's row, so that the client's retries recognise it. Call this only
-    /// after the change has succeeded: until then, a competing writer can overwrite the row.
+    /// Notes in the key's value that the client's request was applied, so that a retry does not apply it again. This is needed
+    /// for a change that was written directly to an older version's row. Call this only after the change has succeeded: until
+    /// then, a competing writer can overwrite the row.
     #[boxed]
     async fn record_invocation(
         &self,
@@ -271,8 +277,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether the feature level allows *overrides*: changes to older versions that are recorded in the key's value. A value that
-    /// has overrides proves it, even if this process has not seen the new level yet.
+    /// Whether the feature level allows *overrides*: changes to older versions that are recorded in the key's value. If `state`
+    /// already has overrides, they must be allowed, even if this process has not seen the new level yet.
     fn may_override(&self, state: Option<&KeyState>) -> bool {
         let layout = self.layout();
         layout.is_some_and(|layout| ExtensionTag::OVERRIDES.may_be_written(&layout))
@@ -293,7 +299,8 @@ impl Coordinator {
         for (id, head) in removed {
             let Some(head) = head else { continue };
             self.delete_replaced(&head);
-            // Discard the row directly. Tidying the whole key would write its current inline body once more.
+            // Free the removed version's inline body by overwriting just its row. `tidy_key` would do that too, but would also
+            // write the current version's inline body again.
             if has_rows && has_versions && head.body.is_inline() {
                 self.discard_row(bucket, &row_key(key, id), ballot);
             }
@@ -329,8 +336,8 @@ impl Coordinator {
     }
 }
 
-/// Returns how many versions the next attempt may remove. The number halves with every second failed attempt, because a slow
-/// attempt keeps losing to writers on other gateways.
+/// Returns how many versions the next attempt may remove. The number halves with every second failed attempt, because an attempt
+/// with many removals is slow, and keeps losing to writers on other gateways.
 fn removals_max(may_override: bool, attempts: usize) -> usize {
     if may_override {
         let halvings = (attempts / 2).min(8);

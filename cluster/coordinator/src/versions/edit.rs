@@ -25,8 +25,9 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::rewrites::Rewrites;
 
-/// The most amendments (pending changes to older versions) in a key's value. A value has more than one only while the inline
-/// bodies of those versions cannot be read.
+/// The most amendments (pending changes to older versions) in a key's value. Normally there is at most one, because each new
+/// amendment moves the earlier ones to their versions' rows. They pile up only while those versions' inline bodies cannot be
+/// read.
 const AMENDMENTS_MAX: usize = 8;
 
 /// What has to be read before an edit can go on.
@@ -38,10 +39,11 @@ pub enum Missing {
     IdsBelow(Ballot),
 }
 
-/// The first version ids that a listing found below `from`, newest first. No version can appear among them later, unless one is
-/// inserted below the key's newest.
+/// The result of listing a key's versions that are older than `from`: the first few ids, newest first. Ordinary writes add only
+/// newer versions, so the list has no gaps unless a version is later inserted into the middle of the key's history.
 pub(super) struct IdsBelow {
-    /// The key's latest insertion of an older version, at the time of the listing. If that changes, the listing is outdated.
+    /// The id of the version that replication had last inserted into the middle of the key's history, at the time of the listing.
+    /// If that id changes, the listing is outdated.
     pub(super) inserted: Option<Ballot>,
     pub(super) from: Ballot,
     pub(super) ids: Vec<Ballot>,
@@ -63,14 +65,14 @@ pub(super) struct EditContext<'a> {
 
 /// A version that an edit amends or removes.
 pub struct VersionChange {
-    /// The version before the edit, as a state that has it as the newest version.
+    /// The version before the edit, in the form of a `KeyState` whose newest version it is.
     pub before: KeyState,
-    /// The version's new head, or `None` if the edit removes the version.
+    /// The version's new metadata, or `None` if the edit removes the version.
     pub after: Option<ObjectHead>,
 }
 
-/// One proposal's changes to the versions of a key: either a new head for one version, or some removals. The edit refuses changes
-/// that an object lock or a snapshot forbids.
+/// One proposal's changes to the versions of a key: either new metadata for one version, or some removals. The edit refuses
+/// changes that an object lock or a snapshot forbids.
 pub struct VersionEdit<'a> {
     context: EditContext<'a>,
     seen: Seen<'a, KeyState>,
@@ -194,14 +196,15 @@ impl<'a> VersionEdit<'a> {
         self.prefetch([id])?;
         let row = self.found(id).and_then(|row| row.state.clone());
         let version = self.state.resolve_kept_row(id, row);
-        // If the key names a null version whose row is gone, another writer has probably replaced it since our Prepare. Force a
-        // write, because only its success proves that there is no null version.
+        // The key says that `id` is its null version (written while versioning was off), but that version's row is gone. Another
+        // writer has probably replaced it since our Prepare. Force a write: it fails if there was such a writer, and otherwise
+        // proves that there is no null version.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
     }
 
-    /// Replaces the head of a version. If `head` describes an inline body, the version keeps its inline bytes. Does nothing if
-    /// the version is gone.
+    /// Replaces the metadata of a version with `head`. If `head` describes an inline body, the version keeps its inline bytes.
+    /// Does nothing if the version is gone.
     ///
     /// # Errors
     /// [`Missing`] if rows have to be read first. The inner error is the object lock that forbids the change.
@@ -216,8 +219,8 @@ impl<'a> VersionEdit<'a> {
             return Ok(Err(held));
         }
 
-        // Let the replication state grow even on full disks. Lifecycle rules free space, but they expire an older version only
-        // once its replication is recorded.
+        // Let the version's replication status grow even on full disks. Otherwise lifecycle rules could not free space, because
+        // they expire an older version only after it is marked as replicated.
         let old = before.head.as_deref();
         let exempt = Some(ExtensionTag::REPLICATION_STATE);
         self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head, exempt));
@@ -245,8 +248,9 @@ impl<'a> VersionEdit<'a> {
         Ok(Ok(()))
     }
 
-    /// Reserves the row `id` for a version that is about to be inserted. Until then, the row does not count as a version. A key
-    /// has only one reservation, so the row of an earlier one is removed.
+    /// Reserves the row `id` for a version that is about to be inserted into the middle of the key's history. Until that
+    /// insertion, the row does not count as a version. A key has at most one reservation, so any previously reserved row is
+    /// removed.
     pub fn reserve(&mut self, id: Ballot) {
         let mut merges = self.state.merges();
         let mut overrides = self.state.overrides();
@@ -258,7 +262,8 @@ impl<'a> VersionEdit<'a> {
         self.is_changed = true;
     }
 
-    /// Replaces what the key records about its copies in other stores, unless it has no versions.
+    /// Replaces the key's note of what replication last wrote under this key to stores other than Ringfort. Does nothing if the
+    /// key has no versions.
     pub fn set_copy_cursors(&mut self, encoded: Vec<u8>) {
         let tag = ExtensionTag::COPY_CURSORS;
         let has_versions = self.state.versions().newest.is_some();
@@ -268,21 +273,22 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// Applies the removals and changes that the key's value records to the versions' rows, so that the value can drop those
-    /// records. Returns whether it can drop any.
+    /// Writes the pending removals and changes of older versions, which are noted in the key's value, to those versions' rows.
+    /// The value can then drop its notes. Returns whether it can drop any.
     pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
-        // Wait for free space if the key has a current version. A very full disk accepts that version's body again only as part
-        // of a removal, so the tidied value could end up on a minority.
+        // If the key has a current version, make this write fail early on full disks. The write includes that version's inline
+        // body, which a very full disk accepts only as part of a removal. So the write could otherwise end up on only a minority.
         self.needs_room = self.state.versions().newest.is_some();
         self.is_changed = !self.state.removed_versions().is_empty();
         self.copy_amendments(None)?;
         Ok(self.is_changed)
     }
 
-    /// Brings the row of version `id` up to date, by tidying the key even on full disks. The edit must change nothing else.
+    /// Brings the row of version `id` up to date, by writing all pending changes from the key's value to their rows, even on full
+    /// disks. The edit must change nothing else.
     ///
-    /// If `id` is the newest version, its leftover row is overwritten with a fresh copy. A tombstone would hide the version from
-    /// readers that still take it for an older one.
+    /// The newest version needs no row, but may have a leftover one. That row is overwritten with the version's current state,
+    /// not with a tombstone. A reader that saw the key earlier may still look for the version in its row, and must find it.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         self.copy_if_newest(id);
         self.is_changed = true;
@@ -300,7 +306,7 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// Replaces the inline body of the newest version, to match its amended head.
+    /// Replaces the inline body of the newest version, to match its changed metadata.
     pub(crate) fn set_inline_body(&mut self, body: Bytes) {
         self.body = InlineBody::New(body);
     }
@@ -346,7 +352,8 @@ impl<'a> VersionEdit<'a> {
         })
     }
 
-    /// Returns the reads for the rows of all versions that earlier proposals have amended, apart from `except`.
+    /// Returns read requests for the rows of all older versions that have a pending change in the key's value, apart from version
+    /// `except`.
     fn amended_except(&self, except: Option<Ballot>) -> Vec<RowRead> {
         let overrides = self.seen.state.map(KeyState::overrides).unwrap_or_default();
         let ids = overrides.amended().map(|(id, _)| id);
@@ -358,9 +365,10 @@ impl<'a> VersionEdit<'a> {
         ids.into_iter().map(|id| RowRead { id, body }).collect()
     }
 
-    /// Moves the amendments of earlier proposals from the key's value to their versions' rows. An amendment stays if its
-    /// version's inline body cannot be read. Writing the row without the body would destroy it, although an offline replica may
-    /// still have it.
+    /// Moves pending changes to older versions (*amendments*) from the key's value to those versions' rows.
+    ///
+    /// An amendment stays pending if its version's inline body cannot be read. An offline replica may still have that body, and
+    /// writing the row without it would destroy it for good.
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
         for read @ RowRead { id, .. } in self.amended_except(except) {
             self.require([read])?;
@@ -389,7 +397,8 @@ impl<'a> VersionEdit<'a> {
     }
 
     fn body_of(&self, id: Ballot, version: &KeyState) -> Result<Bytes, Missing> {
-        // A rewrite may have moved the body to chunks, which the row does not show yet.
+        // Check `version` instead of its stored row. A pending change may have moved the body into chunks, while the row still
+        // has the old inline bytes.
         if version.head.as_ref().is_some_and(|it| !it.body.is_inline()) {
             return Ok(Bytes::new());
         }

@@ -17,11 +17,10 @@ use ringfort_types::versions::Predecessor;
 pub enum IfHeld {
     /// Refuse to remove the version.
     Refuse,
-    /// Hide the version: it disappears from its key, but its row stays for the snapshot. This needs feature level 5, and the same
-    /// edit must not have made the version current.
+    /// Hide the version: clients no longer see it, but it stays stored for the snapshot. This needs feature level 5. Do not use
+    /// it for a version that became current through an earlier removal in the same edit.
     Hide,
-    /// Remove the version anyway if it is a delete marker with no version below it. Snapshots show no object for the key either
-    /// way.
+    /// Remove the version anyway if it is a delete marker with no older version. Snapshots show no object for the key either way.
     DropLoneMarker,
 }
 
@@ -96,7 +95,8 @@ impl VersionEdit<'_> {
             overrides.remove(earlier);
         }
         if change.next.newest.is_none() {
-            // The key becomes a tombstone. Clear these extensions, because they would keep it from being collected.
+            // No version is left, so the key becomes a tombstone. Clear its remaining bookkeeping, which would keep garbage
+            // collection from purging the tombstone.
             if let Some(reserved) = std::mem::take(&mut merges).reserved {
                 overrides.remove(reserved);
             }
@@ -125,8 +125,8 @@ impl VersionEdit<'_> {
         self.state.set_hidden(&hidden);
     }
 
-    /// Removes a hidden version for good, unless a snapshot still holds it. This causes no change event. Returns the version's
-    /// size if it was removed.
+    /// Permanently removes a hidden version (one that was deleted, but kept for a snapshot), unless a snapshot still holds it.
+    /// This causes no change event. Returns the version's size if it was removed.
     ///
     /// # Errors
     /// [`Missing`] if the version's row has not been read yet.
@@ -147,7 +147,8 @@ impl VersionEdit<'_> {
         Ok(Some(size))
     }
 
-    /// Whether version `id` is the key's newest, is a delete marker, and has no version below it, not even a hidden one.
+    /// Whether version `id` is the key's newest, is a delete marker, and has no older version, not even a deleted one that is
+    /// kept for a snapshot.
     ///
     /// # Errors
     /// [`Missing`] if something has to be read first.
@@ -157,8 +158,10 @@ impl VersionEdit<'_> {
         Ok(is_marker && !covers_hidden && self.second_newest()?.is_none())
     }
 
-    /// Returns the oldest snapshot that holds a version. A snapshot that holds a newer hidden version shows that instead, and
-    /// does not count. If the operation's list of snapshots is outdated, assumes that the latest snapshot holds the version.
+    /// Returns the oldest snapshot that shows version `id`, and so prevents its removal.
+    ///
+    /// A snapshot does not count if it shows a newer version that has since been deleted and is kept only for snapshots. If the
+    /// operation's list of snapshots is outdated, returns the latest snapshot, to be safe.
     fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
         let snapshots = self.context.snapshots;
         let latest = self.context.latest_snapshot;
@@ -175,7 +178,8 @@ impl VersionEdit<'_> {
     /// # Errors
     /// [`Missing`] if something has to be read first.
     pub fn second_newest(&mut self) -> Result<Option<KeyState>, Missing> {
-        // Starting at the predecessor skips the tombstones of all versions that were removed in between.
+        // The newest version points to its predecessor. Start there if possible, which skips the tombstones of all versions that
+        // were removed in between.
         let inserted = self.state.merges().inserted;
         let start = match self.state.predecessor().filter(|_| inserted.is_none()) {
             Some(predecessor) => predecessor.id,
@@ -191,7 +195,7 @@ impl VersionEdit<'_> {
             return Ok(Some(version));
         }
 
-        // There is no usable predecessor, so a listing has to find the next version.
+        // The pointer to the predecessor is missing or outdated, so find the next older version with a listing.
         let listed = self
             .context
             .listed
