@@ -58,8 +58,8 @@ pub struct OpenNode {
 impl OpenNode {
     /// Opens a node in its `folder`. `layouts` is shared by the whole process. Blocks, like [`Node::open`].
     ///
-    /// Call this before the process gets its first layout. If a node votes on layouts and is first opened after that, it is
-    /// taken to have lost its promises.
+    /// Call this before the process gets its first layout. Some nodes vote on layouts, and keep their Paxos promises in a file.
+    /// If such a node is first opened when a layout already exists, it has no such file, and is assumed to have lost it.
     ///
     /// # Errors
     /// As [`Node::open`], and if a folder cannot be used.
@@ -132,11 +132,12 @@ pub struct Options {
     pub layouts: Arc<LayoutStore>,
     /// Time and randomness.
     pub environment: Environment,
-    /// The other processes of the cluster. `None` if there are none; a gateway in this process then watches the nodes.
+    /// How to reach the cluster's other processes, or `None` if this is the only one. In that case the assembly starts no job to
+    /// ping the nodes, because the gateway in this process does that.
     pub others: Option<Others>,
-    /// Settings of the coordinator that repairs use.
+    /// The settings of the coordinator, through which repairs read and write on a majority of the replicas.
     pub coordinator: CoordinatorOptions,
-    /// Settings of the conductor.
+    /// The settings of the conductor, the job that watches the cluster's health and moves partitions between disks.
     pub conductor: ConductorSettings,
 }
 
@@ -184,7 +185,7 @@ pub struct Assembly {
     coordinator: Arc<Coordinator>,
 }
 
-/// A node that serves requests once its jobs run.
+/// A started node, with its request handler and background jobs. The node is ready to serve once the caller runs `jobs`.
 pub struct Started {
     /// The node.
     pub node: Arc<Node>,
@@ -243,7 +244,8 @@ impl Assembly {
         })
     }
 
-    /// The process's coordinator, which a gateway in the same process may share.
+    /// Returns the process's coordinator, which reads and writes on a majority of the replicas. A gateway in this process may use
+    /// it too.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
@@ -405,7 +407,7 @@ impl Assembly {
         jobs
     }
 
-    /// Builds the handler for the requests about the layout that a node receives.
+    /// Builds the handler for a node's incoming requests about the cluster layout, such as votes on a new layout.
     fn door(&self, open: &OpenNode, recovery: &Arc<RecoveryStore>) -> ControlDoor {
         let layouts = &self.options.layouts;
         ControlDoor {
@@ -496,7 +498,7 @@ impl Assembly {
     }
 }
 
-/// Supervises a job that watches for shutdown itself.
+/// Wraps a background job so that `runner` supervises it. The job is given `stops`, and must end by itself when that turns true.
 fn supervised<F: Future<Output = ()> + Send + 'static>(
     runner: &JobRunner,
     name: &'static str,

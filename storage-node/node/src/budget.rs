@@ -1,4 +1,4 @@
-//! Which work gets how much of a spinning disk's time.
+//! Limits the share of a spinning disk's time that each kind of background work may use while clients are active.
 
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_engine::budget::{Account, Share};
@@ -26,8 +26,8 @@ pub(crate) fn routine<F: Future>(by: &Coordinator, job: F) -> impl Future<Output
     Account::scope(Share::Routine, percent_of(Share::Routine, by), job)
 }
 
-/// Returns the background budget that is charged for the request being received. Returns `None` if the request must not be
-/// throttled, because a client may be waiting for it.
+/// Returns the kind of background work whose disk-time budget pays for an incoming request. Returns `None` if the request must
+/// not be throttled, because a client may be waiting for it.
 pub(crate) fn share_of(request: &Request) -> Option<Share> {
     use Request::*;
     match (request, Lane::current()) {

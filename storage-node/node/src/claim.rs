@@ -1,8 +1,9 @@
-//! At startup, a disk asks the control set (the nodes that decide the layout) whether it is the newest copy of itself. It votes
-//! only once that is confirmed.
+//! Checks at startup that a disk is not an *old copy* of itself, such as a rolled-back snapshot, which may have forgotten writes
+//! that it acknowledged. The disk sends a *claim* to the control set (the nodes that decide the layout), and takes part in reads
+//! and writes ("votes") only once they confirm the claim.
 //!
-//! An old copy, such as a rolled-back snapshot, gives up all its votes and copies its partitions from the other disks again,
-//! keeping only its chunks. If too few other disks hold its data, it changes nothing and reports the problem.
+//! An old copy gives up its vote in every partition and is refilled from the other disks, keeping only its chunks. If too few
+//! other disks hold its data, it changes nothing and reports the problem.
 
 use crate::node::Node;
 use crate::replica::DiskReplica;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a member of the control set has to decide.
+/// How long to wait for the reply when a disk asks the cluster to confirm its start.
 const DECIDE_WITHIN: Duration = Duration::from_secs(15);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -27,7 +28,8 @@ const QUIET_TRIES: usize = 6;
 /// The pause after a refusal that needs an operator's action.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Asks the cluster to confirm that `disk` is the newest copy of itself. Retries until the disk may vote.
+/// Asks the cluster to confirm that `disk` is not an outdated copy, such as a rolled-back snapshot. Retries until that is
+/// confirmed, because the disk may not serve reads or writes before then.
 pub(crate) async fn claim_disk(
     node: &Node,
     disk: &DiskReplica,
@@ -50,12 +52,12 @@ pub(crate) async fn claim_disk(
         let Some(layout) = layout else { continue };
 
         let (control, _) = layout.control_ids();
-        // All disks try the nodes in the same order, so that one node can decide their claims together.
+        // All disks ask the nodes in the same order. Their requests then reach the same node, which can confirm them together.
         let asked = control[turn % control.len()];
         match ask(node.id(), disk, transport, asked, given_up).await {
             Ok((confirmed_at, ClaimAnswer::Taken)) => {
-                // Wait until this node has the layout that confirms the start. If a forced recovery later builds on this node's
-                // layout, it then knows about the start.
+                // The confirmation is recorded in a layout. Wait until this node has that layout, so that a forced recovery that
+                // later builds on this node's layout knows that the disk has started.
                 layout_from(&mut layouts, confirmed_at).await;
                 if finish(disk, confirmed_at).await {
                     return;
@@ -63,8 +65,8 @@ pub(crate) async fn claim_disk(
                 return std::future::pending().await;
             }
             Ok((_, ClaimAnswer::Unknown)) => {
-                // Try another node. One that runs an older release does not let a reinstalled node claim its predecessor's
-                // disks.
+                // Ask the next node, because this one may run an older release. Older releases do not let a reinstalled node take
+                // over the disks of the node that it replaces.
                 turn = turn.wrapping_add(1);
                 tokio::time::sleep(PAUSE).await;
             }
@@ -78,12 +80,13 @@ pub(crate) async fn claim_disk(
                     version, horizon, ..
                 },
             )) => {
-                // The disk has already given up its votes and was refused again, because another claim came first or the layout
-                // has changed. Pause before repeating.
+                // If `given_up` is set, the disk has already been reset as an outdated copy, and yet it was refused a second
+                // time. Either another claim came first or the layout has changed. Pause before resetting it again.
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
-                // An old copy's own layout may lack the partitions of newer storage classes.
+                // Wait for the layout in which the claim was decided. A node that was rolled back may have an older one, which
+                // lacks the partitions of newer storage classes.
                 let layout = layout_from(&mut layouts, judged_at).await;
                 if node.is_arriving(&layout) {
                     let why = "this is an old copy of a disk, which cannot start over at a new address or in another node";
@@ -109,7 +112,8 @@ pub(crate) async fn claim_disk(
     }
 }
 
-/// Waits for the layout of this era and version, or a newer one.
+/// Waits for a layout that is at least as new as `oldest`, and returns it. Layouts are ordered first by era, which each forced
+/// recovery raises, and then by version.
 async fn layout_from(
     layouts: &mut watch::Receiver<Option<Arc<Layout>>>,
     oldest: (Era, u64),
@@ -150,7 +154,8 @@ async fn ask(
     Ok((reply.place, answer))
 }
 
-/// Records on the disk that its start was confirmed.
+/// Records on the disk that the cluster has confirmed its start, in the layout whose era and version are `place`. Returns whether
+/// that succeeded. If not, the disk is marked as failed.
 async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     let own = disk.clone();
     let error = match spawn_blocking(move || own.start().finish(place)).await {
@@ -163,8 +168,8 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     false
 }
 
-/// Makes an old copy of a disk give up every vote that it had up to layout `version`. Returns that version, or `None` on
-/// failure.
+/// Resets a disk that turned out to be an outdated copy, such as a rolled-back snapshot. The disk stops being a replica of every
+/// partition that it joined up to layout `version`, so that it will be refilled. Returns `version`, or `None` on failure.
 async fn reset_old_copy(
     disk: &DiskReplica,
     layout: &Layout,
@@ -188,7 +193,8 @@ async fn reset_old_copy(
     }
 }
 
-/// Refuses to use an old copy whose partitions the other disks cannot rebuild.
+/// Takes a disk out of service because it is an outdated copy, such as a rolled-back snapshot, and too few other disks are left
+/// to refill it.
 fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks. If you \

@@ -1,12 +1,13 @@
-//! Decides at startup which folders hold a node's disks. Folders inside the node's own folder move with it.
+//! Decides at startup which folders hold a node's disks. If the node's own folder has moved, the disk folders inside it are
+//! looked for at the new path.
 //!
-//! If a folder held a disk and is now empty or missing, its file system may just be unmounted. So it counts as a new disk only
-//! if an operator puts a file [`NEW_DISK`] in it. That file is removed once the new disk is in the layout, and an unmounted
-//! file system hides it.
+//! If a folder held a disk and is now empty or missing, its file system may just be unmounted. So it counts as a new disk only if
+//! an operator puts the marker file [`NEW_DISK`] in it. Unmounting hides the marker too, and the node removes it once the new
+//! disk is in the layout.
 //!
-//! A disk that is not in the layout is never mistaken for the missing one, because a failed start may have created it under the
-//! mount point. A disk whose data is still needed is never given up silently. For what happens to the layout when a disk is
-//! new, see `entries` in `cluster/control`.
+//! A disk that the layout does not list never replaces a missing disk automatically, because a failed start may have created it
+//! in the bare mount point. A disk whose data is still needed is never given up silently. For what happens to the layout when a
+//! disk is new, see `entries` in `cluster/control`.
 
 use ringfort_control::file;
 use ringfort_engine::Engine;
@@ -105,7 +106,8 @@ pub enum FoldersError {
         /// The disk that is missing.
         disk: DiskId,
     },
-    /// A disk was replaced before the previous replacement had been filled.
+    /// A new disk would replace one whose data too few other disks hold, for example because an earlier replacement is still
+    /// being filled.
     #[error(
         "disk {disk} of this node cannot be replaced now: too few others hold its data. Put it back, and replace it when \
          `ringfort status` says `replicated YES`. If it is lost, run `echo lost > {}/{NEW_DISK}` and start again",
@@ -135,7 +137,7 @@ pub enum FoldersError {
 }
 
 impl DiskFolders<'_> {
-    /// Returns the disk folders to open, with those that the node used before first.
+    /// Returns the disk folders to open. Folders that the node has used before come first.
     ///
     /// # Errors
     /// If the choice would discard a disk.
@@ -208,8 +210,8 @@ impl DiskFolders<'_> {
         }
     }
 
-    /// Returns the `chosen` folders that used to hold a disk and are now empty or unreadable, if the node can start without
-    /// them and wait for their disks to return.
+    /// Returns the folders in `chosen` whose disks seem to be unmounted: they used to hold a disk, and are now empty or
+    /// unreadable. A folder is included only if the node can start without it, and wait for its disk to return.
     #[must_use]
     pub fn awaited(&self, chosen: &[PathBuf]) -> Vec<PathBuf> {
         let has_disk = self.missing_from(chosen).len() < self.counted_on.len();
@@ -229,7 +231,8 @@ impl DiskFolders<'_> {
         let mut had = Vec::new();
         for folder in self.remembered {
             let now = self.found_now(folder);
-            // If two folders resolve to the same path, they are still two disks, so the second keeps its old path.
+            // Two remembered folders are always two different disks. If both now map to the same path, the second keeps its old
+            // path.
             had.push(if had.contains(&now) {
                 folder.clone()
             } else {
@@ -247,7 +250,8 @@ impl DiskFolders<'_> {
         missing
     }
 
-    /// Returns the current path of a remembered disk folder. If it was inside the node's own folder, it has moved with that.
+    /// Returns the current path of a disk folder that was used at an earlier start. For example, if the node's own folder has
+    /// moved from `/old` to `/new`, then `/old/disk1` is now `/new/disk1`.
     fn found_now(&self, folder: &Path) -> PathBuf {
         if let Some(then) = self.data_then {
             return match folder.strip_prefix(then) {
@@ -255,8 +259,8 @@ impl DiskFolders<'_> {
                 Err(_) => folder.to_owned(),
             };
         }
-        // An earlier release did not record the node's folder. So look for the disk inside the current one, under the same
-        // name.
+        // The node's previous folder is unknown, because earlier releases did not record it. To detect a move, look for a disk
+        // folder of the same name inside the node's current folder.
         let Some(inside) = folder.file_name().map(|name| self.data.join(name)) else {
             return folder.to_owned();
         };
@@ -265,8 +269,8 @@ impl DiskFolders<'_> {
         let is_moved = match (there, here) {
             (Held::Disk(there), Held::Disk(here)) => there == here,
             (_, Held::Disk(_)) => true,
-            // A relative path may have been given from another working directory, so assume that it was inside the node's
-            // folder.
+            // There is no disk at the remembered path. If that path is relative, the working directory may have changed, so
+            // assume that the disk folder was inside the node's own folder.
             (Held::Nothing, _) => folder.is_relative(),
             _ => false,
         };

@@ -57,11 +57,11 @@ pub struct NodeConfig {
     pub awaited: Vec<PathBuf>,
     /// A folder on a faster device, in which each disk gets a subfolder for its index.
     pub index_dir: Option<PathBuf>,
-    /// How far ahead of this node's clock a ballot may be, in milliseconds (default 500).
+    /// How far ahead of this node's clock the timestamp (ballot) of a write may be, in milliseconds (default 500).
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
     pub engine: EngineOptions,
-    /// How replicas are compared.
+    /// The pace of sweeps, which compare this node's replicas with others and repair the differences.
     pub sweep: SweepPace,
     /// The limits on bandwidth and memory for copying partitions to this node.
     pub join: JoinPace,
@@ -77,7 +77,7 @@ pub type OpenDisk = Arc<dyn Fn(&Path) -> io::Result<Arc<dyn Disk>> + Send + Sync
 /// Why a node cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeStartError {
-    /// A disk cannot be opened, and there is no other.
+    /// The storage engine cannot open a disk. This stops the node only if all its other disks have failed too.
     #[error("disk {folder}: {error}")]
     Disk {
         /// The folder.
@@ -165,7 +165,8 @@ impl Node {
         Self::open_on(Arc::new(of_the_system), config, environment, layout)
     }
 
-    /// As [`Node::open`], on disks that the caller supplies. Each disk's latest start is still recorded in its folder.
+    /// As [`Node::open`], on disks that the caller supplies. Each disk needs its real folder even so, because the id of its
+    /// latest start is stored in a file there.
     ///
     /// # Errors
     /// As [`Node::open`].
@@ -213,7 +214,8 @@ impl Node {
         }))
     }
 
-    /// The disks that are open, with their file systems' sizes in bytes as weights.
+    /// Returns the id of each open disk, and the size of its file system in bytes. The size serves as the disk's weight in the
+    /// layout.
     #[must_use]
     pub fn disks(&self) -> Vec<(DiskId, u64)> {
         self.inner
@@ -223,7 +225,7 @@ impl Node {
             .collect()
     }
 
-    /// The engines of its open disks, for a caller that drives them (see
+    /// Returns the storage engines of the open disks, for a caller that runs their work itself (see
     /// [`EngineOptions::is_driven_by_caller`](ringfort_engine::EngineOptions::is_driven_by_caller)).
     #[must_use]
     pub fn engines(&self) -> Vec<Engine> {
@@ -299,7 +301,8 @@ impl Node {
         &self.inner.sweep_board
     }
 
-    /// Returns where the conductor, the job that drives repairs and moves, publishes its view of the cluster's health.
+    /// Returns the shared view of the cluster's health. It is updated by the conductor, the job that moves partitions between
+    /// disks.
     #[must_use]
     pub fn conductor_view(&self) -> Arc<ConductorView> {
         Arc::clone(&self.inner.conductor_view)
@@ -402,7 +405,7 @@ impl Node {
         slots.filter_map(Slot::opening).collect()
     }
 
-    /// Confirms the disks' starts without a control set.
+    /// Lets all open disks serve, without asking the cluster to confirm that they are not outdated copies.
     #[cfg(test)]
     pub(crate) fn confirm_disks_for_test(&self) {
         for disk in self.inner.disks.iter() {

@@ -20,7 +20,8 @@ struct Case<'a> {
     held: &'a [(&'a str, Held)],
 }
 
-/// Returns the folders that a node opens if the layout counts on the given disks. The node's own folder is `/now`.
+/// Returns the folders that a node opens if the layout lists the disks `counted_on` as in service. The node's own folder is
+/// `/now`.
 fn chosen(case: &Case<'_>, counted_on: &[u128]) -> Result<Vec<String>, FoldersError> {
     chosen_where(case, counted_on, &[])
 }
@@ -65,8 +66,8 @@ const NEW: Held = Held::NewDisk { is_lost: false };
 
 #[test]
 fn a_disk_inside_the_nodes_folder_goes_where_that_goes() {
-    // The first case is what this release records. Earlier releases recorded only the path as it was typed, which may be
-    // relative.
+    // This release records where the node's own folder was (the first case). Earlier releases recorded only the disk's path as it
+    // was typed, which may be relative.
     for (remembered, data_then) in [
         ("/then/disk1", Some("/then")),
         ("/then/disk1", None),
@@ -104,7 +105,8 @@ fn a_disk_elsewhere_stays_there() {
         };
         assert_eq!(chosen(&case, &[1, 2]).unwrap(), ["/now/disk1", "/mnt/b"]);
     }
-    // An unmounted folder has the same name as the disk folder inside the node's own.
+    // `/mnt/b/disk1` is unmounted. The node must not assume that it has moved to `/now/disk1`, which has the same name but holds
+    // another disk.
     let named_alike = Case {
         named: &[],
         remembered: &["n1/disk1", "/mnt/b/disk1"],
@@ -126,7 +128,7 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     let refusal = chosen(&case, &[1, 2]).unwrap_err().to_string();
     assert!(refusal.contains("/mnt/a is missing"), "{refusal}");
     assert!(refusal.contains("/mnt/a/new-disk"), "{refusal}");
-    // The disk is still reported missing if its folder is given explicitly, along with an additional one.
+    // Naming the empty folder explicitly and adding a third folder makes no difference: the disk is reported missing.
     let named = Case {
         named: &["/mnt/a", "/mnt/b", "/mnt/c"],
         ..case
@@ -158,7 +160,8 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     assert_eq!(chosen(&unread, &[1, 2]).unwrap(), ["/mnt/a", "/mnt/b"]);
 }
 
-/// The unknown disk may have been created under the mount point while the right disk was unmounted.
+/// If a folder holds an unknown disk instead of the expected one, the node must refuse to start. The unknown disk may have been
+/// created in the bare mount point while the right disk was unmounted.
 #[test]
 fn a_disk_that_the_layout_does_not_name_takes_no_place_in_silence() {
     let stranger = Held::Disk(disk(10));
@@ -177,7 +180,7 @@ fn a_disk_that_the_layout_does_not_name_takes_no_place_in_silence() {
     // The unknown disk is accepted if its folder is marked as new, or if no disk is missing.
     assert_eq!(chosen_where(&case, &[1, 2], &["/mnt/b"]).unwrap(), both);
     assert_eq!(chosen(&case, &[1]).unwrap(), both);
-    // Another folder that is marked as new, or is unreadable, explains one missing disk but not two.
+    // If the other folder is marked as new or is unreadable, that accounts for one missing disk. It does not account for two.
     for other in [NEW, Held::Unknown] {
         let explained = Case {
             held: &[("/mnt/a", other), ("/mnt/b", stranger)],
@@ -260,7 +263,8 @@ fn a_node_starts_without_a_disk_if_it_has_another() {
     };
     for away in [Held::Nothing, Held::Unknown] {
         assert_eq!(awaited([away, TWO], &[1, 2]).unwrap(), remembered[..1]);
-        // Even if the layout has given up the disk, no new one may be created in its bare mount point.
+        // The folder may be a bare mount point, so the node must not create a new disk in it, even if its old disk is no longer
+        // in service.
         assert_eq!(awaited([away, TWO], &[2]).unwrap(), remembered[..1]);
     }
     assert!(awaited([NEW, TWO], &[1, 2]).unwrap().is_empty());

@@ -1,5 +1,5 @@
-//! A node that starts at a new address, or in another node's place, may be a clone of a running node. This module checks
-//! whether its disks prove it genuine, by being confirmed as the newest copies.
+//! Checks whether a node that starts at a new address, or in another node's place, is genuine. It could be a clone of a node that
+//! is still running. Its disks prove it genuine if the cluster confirms that no newer copy of them has run.
 
 use super::Node;
 use crate::replica::DiskReplica;
@@ -33,7 +33,8 @@ impl Node {
         let proof = |disk: &DiskReplica| {
             let (_, entry) = layout.disk(disk.id())?;
             let counts = entry.standing == DiskStanding::In && layout.node_of(entry.id) == former;
-            // A forced recovery erases the confirmed starts from the layout. In that case, rely on the disk's own status.
+            // The disk passes if the layout records its current start as the confirmed one. A forced recovery erases those
+            // entries from the layout, so if there is none, use the disk's own status.
             let has_passed = entry
                 .boot
                 .map_or(disk.is_confirmed(), |it| it == disk.start().id());

@@ -18,7 +18,7 @@ pub(super) async fn compact(disk: &DiskReplica, coordinator: &Coordinator) {
     routine(coordinator, compact_at(disk, &limiter)).await;
 }
 
-/// Compacts at full speed while most of the disk's spare space is garbage.
+/// Compacts at full speed for as long as the disk has more garbage than usable free space, and there is something to compact.
 pub(crate) async fn make_room(disk: &DiskReplica) -> Result<(), EngineError> {
     disk.engine().want_room();
     while disk.engine().stats().garbage_bytes > room_of(disk)
@@ -27,8 +27,8 @@ pub(crate) async fn make_room(disk: &DiskReplica) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Returns how many bytes the disk's log can still grow. Twice the reserve is kept free, as when the engine picks segments to
-/// compact.
+/// Returns how many bytes the disk's log can still grow: the free space minus twice the configured reserve. The engine uses the
+/// same margin when it picks segments to compact.
 fn room_of(disk: &DiskReplica) -> u64 {
     let kept = disk.engine().reserve_bytes().saturating_mul(2);
     disk.engine().free_bytes().saturating_sub(kept)
@@ -42,7 +42,8 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
         let room = room_of(disk);
         let limiter = match is_behind(stats.live_bytes + stats.garbage_bytes, room) {
             true => &unpaced,
-            // Wait only briefly for disk time, and then check again: clients may use up the free space meanwhile.
+            // Wait for compaction's share of the disk's time, but only briefly. Then check the free space again, because clients
+            // may use it up meanwhile.
             false if timeout(RECHECK_EVERY, next_turn()).await.is_err() => continue,
             false => limiter,
         };
@@ -50,12 +51,12 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
         let piece_bytes = limiter.piece(PIECE_BYTES) as u64;
         let pause_ms = match disk.compact(piece_bytes).await {
             Ok(done) if done.has_more => {
-                // Charge at least a whole piece. A step that copied little has spent its time scanning records or deleting a
-                // file.
+                // Charge the rate limiter at least `piece_bytes`. A step that copied less has still used the disk, to scan
+                // records or delete a file.
                 limiter.give_way(done.bytes_copied.max(piece_bytes)).await;
                 1
             }
-            // On a full disk, deletes wait for compaction.
+            // Try again soon, because on a full disk even deletes have to wait until compaction frees some space.
             Ok(_) if disk.is_full() => 100,
             idle => {
                 let has_failed = idle.is_err();
@@ -77,7 +78,8 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
     }
 }
 
-/// Whether compaction has fallen behind: the log can grow by at most 1 %. Compaction starts while at least 2 % are left.
+/// Whether compaction has fallen behind, meaning that the room left is at most 1 % of the log's size. Compaction starts well
+/// before that, while the room is at least 2 %.
 fn is_behind(log_bytes: u64, room_bytes: u64) -> bool {
     room_bytes <= log_bytes / 100
 }

@@ -1,7 +1,8 @@
 //! The disks of a node. They are opened in parallel, and each serves as soon as it is open.
 //!
-//! Opening may take hours if an index is rebuilt, or forever if a disk hangs. Only a node that is not in a layout yet waits for
-//! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
+//! Opening may take hours if an index is rebuilt, or forever if a disk hangs. So a node waits for all of its disks only if it is
+//! not in the layout yet, and has to tell the cluster which disks it has. With the engine option `is_driven_by_caller`, the disks
+//! are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
 use crate::folders::{Held, forget_new_disk, look_into, says_new};
@@ -172,7 +173,7 @@ impl Disks {
             let run = move || {
                 disks.try_open(at);
                 drop(disks);
-                // The receiver is gone if the node is already serving.
+                // Sending fails if the node has stopped waiting for this disk and started without it. That is harmless.
                 let _ = told.send(());
             };
             let thread = std::thread::Builder::new().name("open-disk".to_owned());
@@ -243,7 +244,8 @@ impl Disks {
         match outcome {
             Ok(disk) => {
                 tracing::info!(disk = %disk.id(), folder = %slot.folder.display(), "opened a disk");
-                // The results of `set` can be ignored, because a disk is opened successfully only once.
+                // `set` fails only if the value is already set. That is harmless here, because a disk is opened successfully only
+                // once.
                 let _ = slot.id.set(disk.id());
                 drop(slot.disk.set(disk));
                 *slot.failure.lock() = None;
@@ -334,8 +336,8 @@ fn in_folder(folder: &Path, why: impl std::fmt::Display) -> NodeStartError {
 }
 
 impl Opener {
-    /// Checks that an absent disk is back in its folder. Otherwise the folder may be a bare mount point, which must stay
-    /// untouched.
+    /// Fails if a disk that was absent is not back in its folder yet. Until it is, the folder may be a bare mount point, in which
+    /// nothing must be created.
     fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
         let layout = self.layouts.borrow().clone();
         let why = match slot
@@ -398,8 +400,9 @@ impl Opener {
             .map_err(NodeStartError::IndexAway)
     }
 
-    /// Records in an index folder which disk folder it belongs to. Fails if it belongs to another copy of the disk: a copy has
-    /// the same id as its original, and must not overwrite the original's index.
+    /// Writes the path `disk` into the folder `index`, to mark whose index it holds. Fails if the index already belongs to a disk
+    /// with the same id at another path. That happens if a disk was cloned, and the clone must not overwrite the original's
+    /// index.
     fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
         let note = index.join("owner");
         let own = disk.as_os_str().as_encoded_bytes();
@@ -466,7 +469,8 @@ impl Opener {
             (engine, RecoveryReport::default())
         };
 
-        // Record the start last, so that nothing is written to a folder that another process is using.
+        // Write this start's id to the folder only now that the disk is open. Any earlier, another process might be using the
+        // folder.
         let start = slot
             .watchdog
             .watch(IoKind::Other, || Start::note(folder, boot));

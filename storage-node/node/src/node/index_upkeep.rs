@@ -1,5 +1,5 @@
 //! The background job that maintains a disk's index. It recounts outdated usage totals, converts or moves the index file, and
-//! rebuilds outdated secondary lists.
+//! rebuilds the index's secondary lists if they are outdated. Those lists save background jobs from scanning the whole index.
 
 use crate::replica::DiskReplica;
 use ringfort_engine::EngineError;

@@ -58,7 +58,7 @@ impl Node {
         coordinator: Arc<Coordinator>,
         mut shutdown: watch::Receiver<bool>,
     ) {
-        // A node runs once; a second call would set the same coordinator.
+        // `set` fails only if the coordinator is already set, which does not happen because a node is run only once.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
         let id = self.id();
         coordinator.add_reporter(move |report| report.nodes.push(id));
@@ -67,8 +67,8 @@ impl Node {
         let pace = self.inner.config.join;
         let disks = &self.inner.disks;
         let ssds = disks.iter().filter(|it| !it.engine().does_seek());
-        // The default rate limits grow with the number of disks, and an SSD counts twice. The rates that apply while clients
-        // are active (the floors) do not grow, because they also protect the network.
+        // The default rate limits grow with the number of disks, and an SSD counts as two. While clients are active, copying
+        // slows to a minimum rate (`floor`). That rate does not grow with the disks, because it also protects the network.
         let speed = (disks.slots().len() + ssds.count()) as u64;
         let limiter = |given: Option<u64>, per_disk: u64, weight| {
             let floor = coordinator.floor_under(given.unwrap_or(per_disk), per_disk);
@@ -160,8 +160,8 @@ impl Node {
         );
     }
 
-    /// Adds the node's disks to the layout once every folder has been inspected: until then it is unknown which disk a new one
-    /// replaces.
+    /// Adds the node's new disks to the layout. It first waits until every disk has opened or failed to open, because only then
+    /// is it known which missing disk a new one replaces.
     pub async fn announce_disks(
         self: Arc<Self>,
         plane: ControlPlane,
@@ -170,8 +170,8 @@ impl Node {
     ) {
         let settled = async {
             self.inner.disks.when_settled().await;
-            // Wait until the layout accepts this node at its address. If it is a clone, its empty disk must not replace the
-            // original node's disk.
+            // Wait until the layout lists this node at its current address. Until then, the node may be a clone of a running one,
+            // and its empty disk must not replace that node's disk.
             let has_arrived = |it: &Layout| it.node(self.id()).is_some() && !self.is_arriving(it);
             let mut shown = layouts.subscribe();
             drop(
@@ -279,7 +279,7 @@ impl Node {
     }
 
     /// Returns the disks that take part in the next round of a job. Skips those that are still busy with an earlier round, are
-    /// unavailable, or may be old copies whose data cannot be trusted.
+    /// unavailable, or are unconfirmed. An unconfirmed disk may be a rolled-back snapshot, so its data cannot be trusted.
     fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
         let free = disks.filter(|disk| disk.is_confirmed() && !rounds.is_busy(disk.id()));
@@ -288,7 +288,8 @@ impl Node {
     }
 
     async fn sweep(&self, sweeper: &Sweeper) {
-        /// One sweep in this many examines every difference, even those that writes in progress may explain.
+        /// Every Nth sweep examines all differences between replicas. The others skip differences that writes in progress may
+        /// explain.
         const TAKES_ALL_EVERY: u64 = 10;
 
         let mut plans: BTreeMap<DiskId, SweepPlan> = BTreeMap::new();
@@ -318,7 +319,8 @@ impl Node {
             };
 
             let mut whole = SweepReport::default();
-            // The sweeps run only in `rounds.end()`, so this loop counts the total work before any progress is reported.
+            // This loop only prepares the sweeps, which run in `rounds.end()`. So the total amount of work is known before any
+            // progress is reported.
             for disk in self.disks_of_round(&rounds) {
                 // A sweep that an operator has requested compares everything, so it discards the results of earlier sweeps.
                 let earlier = plans.remove(&disk.id()).filter(|_| !is_ordered);
@@ -368,15 +370,15 @@ impl Node {
         }
     }
 
-    /// Copies the partitions that the disk has gained and deletes those that it has left. The two take turns, so that nothing is
-    /// deleted while it is being copied.
+    /// Runs forever: copies the partitions that the layout has assigned to the disk, and deletes those that have moved away.
+    /// Copying and deleting alternate, so that a partition is never deleted while it is being copied.
     async fn join_and_leave(&self, disk: &DiskReplica, joiner: &Joiner) {
         const PAUSE_MIN: Duration = Duration::from_millis(500);
         const PAUSE_MAX: Duration = Duration::from_secs(30);
 
         let mut leaver = Leaver::new(LEAVE_GRACE);
-        // `Some` if the last check found nothing to do. The next check then waits until the disk's role may have changed, or a
-        // late write may have reached a partition that it has left.
+        // `quiet` is `Some` if the last iteration found nothing to do. The work is then skipped until the disk's partitions may
+        // have changed, or a delayed write may have reached a partition that the disk has left.
         let mut quiet: Option<(Basis, LateWrites)> = None;
         let written = || {
             let stats = disk.engine().stats();
@@ -422,7 +424,7 @@ impl Node {
             pause = match joined {
                 BatchOutcome::More => continue,
                 BatchOutcome::Idle => PAUSE_MIN,
-                // Back off: each attempt scans everything that the holders have.
+                // Back off, because each attempt makes the source disks list all of the partitions' data.
                 BatchOutcome::Stuck => (pause * 2).min(PAUSE_MAX),
             };
             report::pass_finished();

@@ -7,10 +7,10 @@ use tokio::time::Instant;
 /// The minimum time between two checks.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// A disk's live bytes and its garbage: each write changes one of them.
+/// A disk's counts of live bytes and garbage bytes. Every write changes at least one, so they show whether anything was written.
 type WriteCounters = (u64, u64);
 
-/// The state at the last check.
+/// Decides when to look for writes to partitions that a disk has left. It holds the disk's counters from the last such check.
 pub(super) struct LateWrites {
     written: WriteCounters,
     asked_at: Instant,

@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
-/// On an idle disk, one probe in this many also writes. Together with the `hung_after` timeout, that detects a hung disk within
-/// a minute.
+/// While a disk is idle, every Nth probe also writes to it. Together with the `hung_after` timeout, that detects a hung disk
+/// within a minute.
 const IDLE_PROBES: u32 = 7;
 
 impl Node {
@@ -61,7 +61,7 @@ impl Node {
             };
             let writes = idle == IDLE_PROBES && !disk.engine().is_resting();
             if let Err(error) = disk.engine().probe(writes).await {
-                // The debug level is enough: a disk that is closed, full or missing already shows that in its status.
+                // The debug level is enough: if a disk accepts no writes, is full or is missing, its status already says so.
                 tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
                 report::error(format_args!("{}: {error}", disk.label()));
             }

@@ -1,4 +1,5 @@
-//! When a node's sweeps and the cluster's moves last advanced. The clock is monotonic, so a wrong date changes nothing.
+//! Tracks when this node last compared its replicas with others (a sweep), and when a partition move last made progress. It uses
+//! the monotonic clock, so a wrong system date has no effect.
 
 use super::Node;
 use ringfort_ring::layout::{Layout, Row};
@@ -14,7 +15,8 @@ const WATCH_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct RepairProgress {
     swept_at: Option<Instant>,
     has_caught_up: bool,
-    /// Set while sweeps keep having failures: the layout version, and the time of the first such sweep under that version.
+    /// If the last sweep had failures: the layout version that it used, and since when all sweeps under that version have had
+    /// failures.
     failing: Option<(u64, Instant)>,
     /// When a partition move last made progress, or `None` if no partition needs to move.
     moves_advanced_at: Option<Instant>,
@@ -23,8 +25,9 @@ pub(super) struct RepairProgress {
 impl RepairProgress {
     pub(super) fn note_sweep(&mut self, layout_version: u64, has_failed: bool) {
         let now = Instant::now();
-        // The node has caught up after one sweep without failures, or after any two. Sweeps fail while the next replica is
-        // down, but the previous replica also compares with this node, and has done so by the end of the second sweep.
+        // The node counts as caught up after one sweep without failures, or after any two sweeps. Replicas compare in a ring, so
+        // this node's sweeps fail while its successor is down. But its predecessor also compares with it, and has done so by the
+        // end of the second sweep.
         self.has_caught_up |= !has_failed || self.swept_at.is_some();
         self.swept_at = Some(now);
         let earlier = self
@@ -56,8 +59,8 @@ impl Node {
         }
     }
 
-    /// Records the time whenever this node copies anything or any move in the cluster ends. Restarting a move does not count as
-    /// progress.
+    /// Keeps `moves_advanced_at` up to date while partitions are moving between disks. It counts as progress if this node copies
+    /// anything, or any move in the cluster ends. Restarting a move does not count.
     pub(super) async fn watch_moves(&self) {
         let mut layouts = self.inner.layout.clone();
         let mut before: Option<(Arc<Layout>, u64)> = None;
@@ -86,7 +89,7 @@ impl Node {
     }
 }
 
-/// Whether any partition is moving, or has to move because one of its disks is out or being drained.
+/// Whether any partition is moving, or has to move because one of its disks is out of service or being drained.
 fn needs_moves(layout: &Layout) -> bool {
     let must_leave = |disk: u16| {
         layout.disks.get(usize::from(disk)).is_some_and(|disk| {

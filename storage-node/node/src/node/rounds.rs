@@ -47,7 +47,8 @@ impl<'a, T> Rounds<'a, T> {
             .push(Box::pin(async move { (disk, work.await) }));
     }
 
-    /// Ends the round. Returns the finished work, including that of earlier rounds, and how many disks it stopped waiting for.
+    /// Runs the current round until all its disks have finished or seem to hang. Returns the results, including late ones from
+    /// earlier rounds, and the number of disks that did not finish in time.
     pub(super) async fn end(&mut self) -> (Vec<(DiskId, T)>, usize) {
         let mut ended = Vec::new();
         while !self.awaited.is_empty() {

@@ -27,9 +27,9 @@ struct Gate {
 
 #[derive(Debug, Default)]
 struct GateState {
-    /// The kinds of calls that hang, as bits.
+    /// A bit mask of the kinds of disk calls that hang.
     hangs: u64,
-    /// How many such calls still succeed before the first one hangs.
+    /// How many calls of the kinds in `hangs` are let through before the first one hangs.
     spared: u64,
     /// How many threads are blocked now. `held_max` is the highest number so far.
     held: usize,
@@ -340,8 +340,9 @@ async fn a_disk_that_hangs_keeps_no_other_from_its_jobs() {
     }
 }
 
-/// A node that has lost its control state may be unable to get its disks confirmed. If they counted as lost, a forced recovery
-/// could give up a healthy disk that holds the last replica.
+/// Disks that are still waiting for the cluster to confirm their start must be reported as usable. After a loss of the cluster's
+/// control state, that confirmation may never come. If such disks counted as lost, a forced recovery could give up a healthy disk
+/// that holds the last replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_that_wait_for_the_control_set_are_not_lost() {
     let rig = Rig::new();

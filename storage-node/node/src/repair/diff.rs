@@ -1,4 +1,4 @@
-//! Finds the differences between two ordered listings that arrive in pieces. Pure.
+//! Finds the differences between two ordered listings that arrive page by page. No I/O.
 //!
 //! A difference is reported only in the range that both listings have covered: an entry that one side has not reached yet is not
 //! missing.
@@ -13,7 +13,7 @@ pub(crate) struct Difference<K, V> {
     pub(crate) theirs: Option<V>,
 }
 
-/// How far a side has been examined.
+/// How far one of the two listings has been read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Examined<K> {
     Nothing,
@@ -64,7 +64,7 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         }
     }
 
-    /// Whether the next piece should come from this disk's own listing, because that one is behind.
+    /// Whether the next page should come from this disk's own listing, because that one is behind.
     pub(crate) fn wants_mine(&self) -> bool {
         match (&self.mine.examined, &self.theirs.examined) {
             (Examined::Everything, _) => false,
@@ -79,7 +79,8 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         self.mine.examined == Examined::Everything && self.theirs.examined == Examined::Everything
     }
 
-    /// Adds the next piece of this disk's listing. `examined` is how far it reaches; `None` means to the end.
+    /// Adds the next page of this disk's listing. `examined` is the last key that the page covers, or `None` if it is the last
+    /// page.
     pub(crate) fn feed_mine(
         &mut self,
         entries: impl IntoIterator<Item = (K, V)>,
@@ -88,7 +89,7 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         self.mine.feed(entries, examined);
     }
 
-    /// Adds the next piece of the other listing.
+    /// Adds the next page of the other replica's listing.
     pub(crate) fn feed_theirs(
         &mut self,
         entries: impl IntoIterator<Item = (K, V)>,

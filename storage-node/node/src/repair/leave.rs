@@ -39,7 +39,7 @@ impl Leaver {
         }
     }
 
-    /// Whether a partition that was left is still in its grace period.
+    /// Whether the disk is waiting to delete a partition that it has left.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.due.is_empty()
     }

@@ -23,7 +23,8 @@ pub(crate) async fn judge_unfetchable(coordinator: &Coordinator, disk: &DiskRepl
                 report_chunk(coordinator, chunk, &owner, "has no intact replica");
             }
             Some(false) => disk.write_off(chunk),
-            // Either the loss is already reported, or the owner could not be read and the next attempt checks again.
+            // Either the loss is already reported, or it could not be determined whether an object needs the chunk. The next
+            // attempt checks again.
             Some(true) | None => {}
         }
     }
@@ -46,14 +47,14 @@ pub(super) fn report_chunk(
     );
 }
 
-/// Reports suspected damage, together with the given-up disks that may still hold the missing data.
+/// Reports suspected damage. The report lists the disks that are out of service, because they may still hold the missing data.
 pub(super) fn report_suspicion(coordinator: &Coordinator, suspicion: Suspicion) {
     let disks = coordinator.layout().map(|layout| given_up(&layout));
     coordinator.suspect_damage(suspicion.with_disks(disks.into_iter().flatten()));
 }
 
-/// Returns disks that are out, or whose node is. Any of them may hold a lost chunk, because the layout does not record which
-/// partitions they had.
+/// Returns up to `DISKS_MAX` disks that are out of service, or whose node is. The layout does not record which partitions they
+/// had, so any of them may hold a lost chunk.
 fn given_up(layout: &Layout) -> Vec<DiskId> {
     let disks = layout.disks.iter().rev();
     let out = disks.filter(|disk| layout.is_disk_out(disk));

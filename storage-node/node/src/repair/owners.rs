@@ -8,7 +8,7 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
 use std::collections::HashMap;
 
-/// The maximum number of owners in the cache. Each entry lists the chunks of one body.
+/// The maximum number of writes and uploads in the cache. Each entry lists the chunks of one object's body.
 const OWNERS_MAX: usize = 256;
 
 /// Caches which chunks each write or upload still needs. Entries are not refreshed, so use one cache for only one pass.
@@ -35,7 +35,7 @@ impl<'a> OwnerCache<'a> {
         Some(is_spared(self.owned(owner).await?, chunk))
     }
 
-    /// Whether an object names a chunk; `None` if that cannot be determined now.
+    /// Whether an object refers to the chunk. An open upload does not count. Returns `None` if that cannot be determined now.
     pub(super) async fn is_in_object(
         &mut self,
         chunk: ChunkId,

@@ -1,9 +1,10 @@
 //! Scrub (docs/internals/design/disks.md): a node reads back everything on each of its disks, and repairs damage before a client
 //! runs into it.
 //!
-//! A pass reads the log's segments in order, and repairs each damaged record that it finds (`mend.rs`). It then checks the
-//! anchor file and the index. Finally it empties and removes the segments that contain bytes that cannot be parsed. A scheduled
-//! pass is spread over the interval between passes. Its progress is saved on the disk, so it survives a restart.
+//! A pass reads the log's segments in order, and repairs each damaged record that it finds (`mend.rs`). It then checks the anchor
+//! (a small file of the disk's metadata) and the index. Finally it empties and removes the segments that contain bytes that
+//! cannot be parsed. A scheduled pass is spread over the interval between passes. Its progress is saved on the disk, so it
+//! survives a restart.
 
 #[cfg(test)]
 mod alone;
@@ -39,7 +40,7 @@ pub struct ScrubPace {
     pub bytes_per_s_min: u64,
     /// The maximum read rate of a pass, unless a higher one was requested.
     pub bytes_per_s_max: u64,
-    /// Bytes read in one piece.
+    /// The maximum number of bytes to read in one step.
     pub piece_bytes: u64,
     /// After this long without progress, repairs are left for the next pass.
     pub patience: Duration,
@@ -94,7 +95,7 @@ impl Scrubber<'_> {
         const LOOK_MS: u64 = 60_000;
         /// The longest wait while damage from the last pass remains, because it may be repaired or deleted at any time.
         const LOOK_AT_DAMAGE_MS: u64 = 5_000;
-        /// How often damaged chunks without another copy are queued for repair again.
+        /// How often a damaged chunk is queued for repair again after no other disk was found to have it.
         const JUDGE_EVERY: Duration = Duration::from_secs(60);
 
         let mut left = PendingRepairs::default();
@@ -133,8 +134,8 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Checks the damage that the last pass has `left`. Records that have since been repaired or deleted count as mended in
-    /// that pass's result.
+    /// Checks the damaged records that the last pass could not repair (`left`). Those that have since been repaired or deleted
+    /// are removed from `left`, and counted as repaired in that pass's result.
     async fn settle_left(&self, disk: &DiskReplica, left: &mut PendingRepairs) {
         let mut counts = ScrubCounts::default();
         if let Err(error) = left.settle(disk, &mut counts) {
@@ -150,7 +151,8 @@ impl Scrubber<'_> {
         u64::try_from(self.pace.every.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Starts or resumes a pass, and runs it until it ends or is preempted. Returns the damage that a finished pass has left.
+    /// Starts or resumes a pass, and runs it until it ends or an operator requests a new one. If it finishes, returns the damaged
+    /// records that it could not repair.
     async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) -> PendingRepairs {
         let _turn = match under_way.bytes_per_s {
             0 => None,
@@ -162,7 +164,8 @@ impl Scrubber<'_> {
             0 => scheduled_rate,
             ordered => ordered,
         };
-        // A scheduled pass must end in time, however active clients are.
+        // `floor` is the rate while clients are active. Keep it at or above the scheduled rate, so that a pass ends in time even
+        // on a busy node.
         let floor = self
             .coordinator
             .floor_under(rate, self.pace.bytes_per_s_max)

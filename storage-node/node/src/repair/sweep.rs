@@ -33,23 +33,23 @@ use std::time::Duration;
 
 /// How long one request of a sweep may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Rows or chunks requested at once.
+/// The maximum number of rows or chunks in one page of a scan.
 const PIECE: u16 = 1_000;
 /// The maximum number of partitions in one scan.
 const LEAF_SETS_MAX: usize = 4_096;
 
-/// The pace of a sweep.
+/// The timing and concurrency of sweeps, which compare replicas and repair their differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SweepPace {
     /// The time between the end of a disk's sweep and the start of its next.
     pub every: Duration,
-    /// Rows mended at the same time.
+    /// How many rows are repaired at the same time.
     pub rows_at_once: usize,
     /// A row written within this time is left alone: the write may still be in flight.
     pub settled_after: Duration,
     /// Replicas that differ are compared again after this time, to distinguish a lasting difference from writes in progress.
     pub second_look: Duration,
-    /// The pause between two pieces of a scan, so that clients get their turn.
+    /// The pause between two pages of a scan, so that clients get their turn.
     pub pause: Duration,
 }
 
@@ -72,15 +72,16 @@ pub(crate) enum Scope {
     Lasting,
     /// All differences, even those that change between two comparisons. Recently written rows are still skipped.
     All,
-    /// Like `All`, but includes recent rows if they were written before `at_ms`, when the sweep that an operator requested
-    /// began.
+    /// For a sweep that an operator has requested, and that began at `at_ms`. Like `All`, but also repairs recently written rows
+    /// if they were written before that time.
     Ordered { at_ms: u64 },
 }
 
 impl Scope {
-    /// Whether to mend a row that differs, instead of leaving it to a write that may be in flight.
+    /// Whether to repair a differing row that was last written at `written_ms`. A recent row is normally left alone, because its
+    /// write may still be on its way to the other replica.
     fn covers(self, written_ms: u64, now_ms: u64, pace: &SweepPace) -> bool {
-        // The margin allows for a writer whose clock is ahead.
+        // Also include rows dated slightly after the sweep began, in case their writer's clock is ahead.
         if let Self::Ordered { at_ms } = self
             && Duration::from_millis(written_ms.saturating_sub(at_ms)) <= pace.second_look
         {
@@ -156,7 +157,8 @@ struct Comparison {
     unknown: Vec<PartitionId>,
 }
 
-/// Two replicas that differ, with bit masks of the leaves (subdivisions of the partition) in which their rows and chunks do.
+/// Two replicas that differ. `rows` and `chunks` are bit masks of the leaves (subdivisions of the partition) that have differing
+/// rows and differing chunks.
 struct DifferingPair {
     pair: Pair,
     rows: u32,
@@ -201,8 +203,9 @@ impl Excess {
         (self.rows.occupied(), self.chunks.occupied())
     }
 
-    /// The leaves that differ by the same amount as in an earlier comparison. Writes in progress reach the two sides at different
-    /// times, so the differences that they cause keep changing; a lasting difference stays the same.
+    /// Returns bit masks, for rows and for chunks, of the leaves (subdivisions of the partition) whose checksums differ by the
+    /// same amount as `before`. Those differences are lasting. A difference caused by writes in progress keeps changing, because
+    /// they reach the two replicas at different times.
     fn leaves_as_before(&self, before: &Self) -> (u32, u32) {
         (
             self.rows.occupied() & !self.rows.differing(&before.rows),
@@ -277,7 +280,8 @@ impl Sweeper {
         let request = ChangeCountsRequest { disk: neighbour };
         let theirs = match self.ask(node, request).await {
             Ok(counts) => counts,
-            // An older release keeps no change counts, so all partitions have to be compared.
+            // The other node runs an older release, which cannot say which partitions have changed. Empty counts make the sweep
+            // compare them all.
             Err(CallError::Refused(why)) if why.code == NodeErrorCode::UnknownRequest => {
                 ChangeCountsReply::default()
             }
@@ -352,7 +356,8 @@ impl Sweeper {
             };
             let theirs = self.ask(node, request(|pair| pair.theirs)).await;
             let (Ok(mine), Ok(theirs)) = (disk.digests(&request(|pair| pair.mine)), theirs) else {
-                // The neighbour is gone or not up yet. Its own sweep, or the next one, makes the comparison.
+                // The other disk is down or has not started yet. Leave these partitions to its own sweep, or to this disk's next
+                // one.
                 report.failed += 1;
                 found
                     .unknown

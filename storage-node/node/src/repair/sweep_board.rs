@@ -7,7 +7,7 @@ use ringfort_wire::message::{Compared, RepairStatusReply};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// The sweeps of one node.
+/// The status of a node's sweeps (comparisons with other replicas), and any operator's request for one.
 #[derive(Debug, Default)]
 pub(crate) struct SweepBoard {
     state: Mutex<State>,
@@ -15,7 +15,7 @@ pub(crate) struct SweepBoard {
     progress: SweepProgress,
 }
 
-/// The progress of the current sweep, in replicas of partitions.
+/// How many of the node's partition replicas the current sweep has compared, and how many it has to compare in total.
 #[derive(Debug, Default)]
 pub(crate) struct SweepProgress {
     done: AtomicU64,
@@ -76,7 +76,7 @@ impl SweepBoard {
         }
     }
 
-    /// Records the start of a sweep, and returns whether it was ordered.
+    /// Records the start of a sweep, and returns whether an operator requested it.
     pub(crate) fn begin(&self, now_ms: u64) -> bool {
         self.progress.done.store(0, Ordering::Relaxed);
         self.progress.total.store(0, Ordering::Relaxed);
@@ -119,7 +119,8 @@ impl SweepBoard {
         self.state.lock().compared
     }
 
-    /// The status of ordered sweeps, given the disks' numbers of rows and missing chunks.
+    /// Returns the status of the sweeps that an operator has requested. `rows` and `missing_chunks` are the node's totals, to
+    /// include in the reply.
     pub(crate) fn status(&self, rows: u64, missing_chunks: u64) -> RepairStatusReply {
         let state = self.state.lock();
         RepairStatusReply {

@@ -1,4 +1,4 @@
-//! What a disk has left to repair, from its queues of chunks and of fragments.
+//! Summarises the repairs that a disk has yet to do: the chunks to fetch, and the erasure-coded fragments to rebuild.
 
 use super::DiskReplica;
 use ringfort_ring::id::PartitionId;
@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A chunk that has been missing for less than this time may still arrive from its writer, directly or through a repair hint.
+/// How long a chunk may be missing before it counts as overdue. Until then, its writer may still deliver it, or tell this disk to
+/// fetch it.
 const WRITE_LAG: Duration = Duration::from_secs(10);
 
-/// Returns when a missing chunk starts to count as overdue ("owed"), given when its repair is `due`. A repair that is due at
-/// once means known damage, which counts immediately. Any other chunk may still be on its way from a writer.
+/// Returns the time from which a chunk that is being queued for repair counts as overdue. If its repair is `due` at once, the
+/// chunk is known to be damaged, so that time is now. Otherwise the chunk may still be on its way from a writer, and gets
+/// `WRITE_LAG` to arrive.
 pub(super) fn owed_from(due: Instant) -> Instant {
     let now = Instant::now();
     if due <= now { now } else { now + WRITE_LAG }
@@ -45,8 +47,8 @@ impl DiskReplica {
             let mut oldest = now;
             for (chunk, since) in queue.waiting.into_iter().filter(|it| it.1 <= now) {
                 let partition = placement.partition_of(chunk.0);
-                // A full disk does not work through its queue, which may therefore still name partitions that the disk has
-                // left.
+                // Ignore chunks of partitions that the disk has left. They can linger in the queue, because a full disk does not
+                // process it.
                 if partitions.contains(&partition) || self.inner.members.keeps_chunks(partition) {
                     partitions.insert(partition);
                     backlog.owed_chunks += 1;

@@ -5,14 +5,15 @@
 use ringfort_engine::CachePolicy;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many bytes of large new chunks a disk puts into the page cache without any chunk being read. Further ones bypass the
-/// cache.
+/// The budget for caching large new chunks, in bytes. Once it is used up, further ones bypass the page cache. Reading any chunk
+/// from the disk resets it.
 const UNREAD_BYTES_MAX: u64 = 128 << 20;
-/// Chunks below this size are exempt from the budget. If they bypassed the cache and were loaded from the disk instead, every
-/// later read of them would cost more.
+/// New chunks below this size may always enter the page cache. If a small chunk were first loaded into the cache by a read
+/// instead, every later read of it would cost more.
 const LARGE_BYTES: u32 = 2 << 20;
 
-/// Counts the bytes of large chunks whose writers wanted them cached, since a chunk was last read.
+/// Limits how much newly written data enters the page cache while nothing is being read. Holds the total size of the large chunks
+/// that writers have asked to cache since the last read of a chunk.
 #[derive(Default)]
 pub(super) struct CacheBudget(AtomicU64);
 

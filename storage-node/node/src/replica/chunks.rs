@@ -56,8 +56,9 @@ impl DiskReplica {
         }
 
         let commit = {
-            // Check the epoch again, and hold the lock until the record is queued in the log. If the chunk were acknowledged
-            // after its epoch had ended, a new member that is already copying the partition could miss it.
+            // Check again that the partition's epoch (membership version) is the requested one, and hold the lock until the chunk
+            // is queued in the log. Otherwise a new member could start copying the partition in between, and miss an acknowledged
+            // chunk.
             let memberships = self.inner.members.memberships();
             let system = BucketId::SYSTEM;
             let guard = self.guard_in(&memberships, request.to, request.partition, system)?;
@@ -168,8 +169,8 @@ impl DiskReplica {
         Ok(true)
     }
 
-    /// Reads again the damaged pieces of chunks that cannot be rebuilt, and unmarks those that are intact now. Nothing will
-    /// ever replace these pieces, so this is the only way to notice that a read error was temporary.
+    /// Rereads this disk's damaged fragments and copies of chunks that cannot be rebuilt, and clears the damage mark of any that
+    /// are intact now. Repair will never replace them, so this is the only way to recover from a temporary read error.
     pub(crate) async fn recheck_lost_pieces(&self) {
         let pieces = self.rebuilds().damaged_and_lost();
         for piece in pieces {

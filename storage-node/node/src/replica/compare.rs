@@ -14,18 +14,18 @@ use ringfort_wire::message::{
     ScanChunksRequest, ScanRowsReply, ScanRowsRequest,
 };
 
-/// How many rows or chunks one answer examines: a few milliseconds of work.
+/// The maximum number of rows or chunks to examine for one reply. That takes a few milliseconds.
 const EXAMINE: usize = 4_000;
 
 impl DiskReplica {
-    /// Returns a counter for each stripe (group of partitions). It grows whenever a digest in that stripe may have changed, so
-    /// a peer can skip the other stripes.
+    /// Returns a counter for each stripe (group of partitions). It grows whenever the checksums of a partition in that stripe may
+    /// have changed, so a peer need not compare a stripe again while its counter stays the same.
     pub(crate) fn change_counts(&self) -> ChangeCountsReply {
         if !self.is_confirmed() {
             return ChangeCountsReply::default();
         }
-        // A new layout, or a change in the stored state of partitions, can end this disk's vote anywhere. So both count as a
-        // change in every stripe.
+        // A new layout or a change to partition metadata can stop this disk from being a replica of any partition. So add the
+        // number of those events to every counter.
         let of_all = self.inner.engine.fact_changes() + *self.adoptions().borrow();
         let of_each = self.inner.engine.digest_changes();
         ChangeCountsReply {
@@ -34,7 +34,8 @@ impl DiskReplica {
         }
     }
 
-    /// The digests of the requested partitions.
+    /// Returns the checksums of each requested partition, or `None` for one in which this disk does not vote in the requested
+    /// epoch.
     pub(crate) fn digests(&self, request: &DigestsRequest) -> Result<DigestsReply, NodeError> {
         if request.replicas.len() > DigestsRequest::MAX {
             return Err(NodeError::new(
@@ -60,8 +61,10 @@ impl DiskReplica {
         Ok(DigestsReply { digests })
     }
 
-    /// Returns the epoch in which this disk votes in `partition` as the replica `to`, or `None` if it does not vote there.
-    /// `ANY_EPOCH` skips the check, because merging restored backups must also read disks that do not vote.
+    /// Returns the partition's epoch (membership version) if this disk votes there as the replica `to`, and otherwise `None`.
+    ///
+    /// If `to.joined` is `ANY_EPOCH`, returns that without any check. This lets a restore from backups read disks that do not
+    /// vote.
     pub(super) fn votes_as(
         &self,
         to: ringfort_ring::quorum::Replica,
@@ -75,8 +78,8 @@ impl DiskReplica {
         (!is_lost).then_some(epoch)
     }
 
-    /// Returns the requested leaves of the partitions in which this disk votes, and the indexes of the other entries of
-    /// `wanted`.
+    /// Splits a scan request by whether this disk votes in each partition in the requested epoch. Returns the leaves
+    /// (subdivisions) to scan in the partitions where it does, and the indexes in `wanted` of those that it refuses.
     fn admitted(&self, wanted: &[LeafSet]) -> (LeafMasks, Vec<u32>) {
         let mut masks = LeafMasks::new();
         let mut refused = Vec::new();

@@ -1,5 +1,5 @@
-//! Compares another replica's listing with this node's rows. It makes the same walk as a listing, but sends only the rows of
-//! shards that differ.
+//! Checks another replica's page of a bucket listing against this node's rows. The request has a digest of that page for each
+//! shard. This node lists the same range, and replies with only the rows of the shards whose digests differ.
 
 use super::DiskReplica;
 use super::list::{BYTES_MAX, ENTRIES_MAX, ListingItem, PageLimits, Walk, sources, walking};
@@ -13,7 +13,7 @@ use ringfort_wire::message::{
 /// A row whose encoded state has at most this size is converted to a listing entry only if it has to be sent. Larger rows are
 /// converted at once.
 const KEPT_STATE_BYTES: usize = 1_024;
-/// A client's full page, plus the row that shows whether more follow.
+/// The number of rows to allocate room for: a client's full page of 1,000, plus one that shows whether more follow.
 const USUAL_ROWS: usize = 1_001;
 
 /// A listed row, either as it is stored or already converted for the reply.
@@ -85,7 +85,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let differing: Vec<Shard> = shards
         .filter(|(claim, shown)| {
             let held = held.get(usize::from(claim.shard.0)).unwrap_or(&nothing);
-            // An incomplete walk cannot show that a shard matches.
+            // If the walk stopped early, it cannot prove any shard equal, so all count as differing.
             stopped_at.is_some() || held.digest() != **shown
         })
         .map(|(claim, _)| claim.shard)

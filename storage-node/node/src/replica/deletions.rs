@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 /// The maximum number of pending deletions; beyond it, the oldest run early.
 const WAITING_MAX: usize = 1_000_000;
-/// The maximum number of bodies that downloads can hold. It is far above the number of connections to all gateways.
+/// The maximum number of object bodies that downloads can protect from deletion at once. It is far above the number of
+/// connections to all gateways.
 const HOLDS_MAX: usize = 1_000_000;
 
 #[derive(Clone)]
@@ -44,7 +45,8 @@ impl Deletions {
         {
             drop(waiting);
             let deletions = self.clone();
-            // If a download still holds the chunk, it is not queued again. Garbage collection deletes it later.
+            // The queue is full, so delete its first chunk early. If a download is using that chunk, leave it to garbage
+            // collection instead of queueing it again.
             spawn_boxed(async move { deletions.delete_unless_held(oldest).await });
         }
     }
@@ -53,7 +55,8 @@ impl Deletions {
         self.waiting.lock().len()
     }
 
-    /// Postpones the deletion of these bodies' chunks, whether it was requested already or not.
+    /// Keeps the chunks of these object bodies from being deleted for `length`, because they are being downloaded. This also
+    /// delays deletions that are already queued.
     pub(crate) fn hold(&self, bodies: &[BodyOwner], length: Duration) {
         let mut holds = self.holds.lock();
         let until = Instant::now() + length;
@@ -95,7 +98,8 @@ impl Deletions {
         waiting.pop_first().map(|(_, chunk)| chunk)
     }
 
-    /// Deletes all pieces of a chunk and returns `None`. If a download holds the chunk, returns the end of that hold instead.
+    /// Deletes a chunk, or this disk's fragments of it, and returns `None`. If a download protects the chunk, keeps it and
+    /// returns the time at which that protection ends.
     async fn delete_unless_held(&self, chunk: ChunkId) -> Option<Instant> {
         let pieces = match self.engine.pieces_of(chunk) {
             Ok(pieces) => pieces,
@@ -117,7 +121,7 @@ impl Deletions {
         if self.holds.lock().is_empty() {
             return None;
         }
-        // If the piece's metadata cannot be read, no download can use the piece either, so treat it as not held.
+        // If the metadata cannot be read, no download can read the data either, so there is no reason to delay its deletion.
         let facts = self.engine.chunk_facts(piece).await;
         let facts = facts
             .inspect_err(

@@ -17,14 +17,15 @@ use std::ops::Bound;
 
 /// Rows that are examined at a time.
 const PAGE: usize = 500;
-/// The most rows of one bucket that a survey examines.
+/// The maximum number of rows per bucket to examine when looking for unpublished events.
 const SURVEYED_MAX: usize = 20_000;
 /// An event that is dated more than this far in the future comes from a wrong clock, so its real age is unknown.
 const AHEAD_MS_MAX: u64 = 1_000;
 /// Sorts after every key, because keys are UTF-8.
 const AFTER_ALL_KEYS: &[u8] = &[0xff];
 
-/// A counter of all writes to event logs on this disk, and for each log the counter's value at its latest write.
+/// Tracks which event logs have changed on this disk. Holds a counter of all writes to event logs, and for each log, the
+/// counter's value when that log was last written.
 #[derive(Default)]
 pub(super) struct LogChanges(Mutex<(u64, BTreeMap<BucketId, u64>)>);
 
@@ -69,7 +70,8 @@ impl DiskReplica {
         Ok(DiskFeeds {
             disk: self.id(),
             clock_ms,
-            // Checked after the scan: a disk that has left a partition meanwhile may have dropped its rows.
+            // Check this only after the scan. If the disk has left a partition meanwhile, it may have deleted rows there, so the
+            // scan must not count as covering that partition.
             votes: layout.map(|it| self.votes(it)).unwrap_or_default(),
             pending,
             mark: ChangeMark { start, count },
@@ -158,7 +160,7 @@ fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, 
     Ok(pending.collect())
 }
 
-/// The row's partition and the time of its oldest event, if it has any.
+/// Returns the row's partition and the time of its oldest unpublished event, or `None` if it has no such event.
 fn oldest_event(
     engine: &Engine,
     key: &RowKey,

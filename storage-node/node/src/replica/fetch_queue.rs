@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// How long until a chunk that could not be fetched is tried again.
 pub(super) const AGAIN: Duration = Duration::from_secs(10);
 
-/// The maximum number of chunks to remember; sweeps find the rest.
+/// The maximum number of missing chunks to remember. Any others are found again when replicas are compared.
 const REMEMBERED_MAX: usize = 500_000;
 
 /// The maximum number of chunk lists waiting to be read.
@@ -50,7 +50,8 @@ pub(super) struct WantedList {
 #[derive(Clone)]
 pub(super) struct WantedChunk {
     due: Instant,
-    /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
+    /// The chunk's length, digest and owner, as recorded by the object that refers to it. `None` if the chunk was queued because
+    /// it is damaged on this disk.
     pub(super) named: Option<(ChunkRef, ChunkOwner)>,
     owed_from: Instant,
     /// Whether an object needs this chunk and no replica can deliver it. The chunk stays queued, because a missing disk may
@@ -91,10 +92,11 @@ impl MissingChunks {
         missing.wanted.get(&chunk).is_some_and(|it| it.is_lost)
     }
 
-    /// Notes that a chunk on this disk is damaged. The other replicas are asked for it, whatever they answered before.
+    /// Queues a chunk that is damaged on this disk, to be fetched from the other replicas. They are asked even if they did not
+    /// have it before.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
-        // Leave a chunk alone if it is already marked as lost. Its replicas keep asking each other for it, and each request
-        // hits the damage again, which would otherwise erase the finding that no other copy exists.
+        // Do nothing if no replica has an intact copy. The replicas keep asking each other for such a chunk, and each request
+        // runs into the damage and ends up here. That must not remove the chunk from `nowhere`.
         if self.is_lost(chunk) {
             return;
         }

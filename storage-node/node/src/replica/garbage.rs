@@ -60,8 +60,8 @@ impl DiskReplica {
         })
     }
 
-    /// Locks a key and returns its current row. While the lock is held, every admitted write is either marked as pending or
-    /// already in the row. The disk is read before the lock is taken.
+    /// Locks a key, and returns the lock and the key's current row. While the lock is held, no write can go unnoticed: each is
+    /// either in the returned row, or marked as pending. Any slow disk read happens before the lock is taken.
     fn lock_row(
         &self,
         key: &RowKey,
@@ -77,9 +77,9 @@ impl DiskReplica {
 
     /// Durably raises a partition's floor, the ballot at or below which this disk refuses all writes.
     ///
-    /// Fails if the floor is less than `age_ms` old, because it could then reject writes in progress. The exception is a floor
-    /// far in the future, where a wrong clock has already pushed this disk's ballots. Waiting would not make such ballots old
-    /// (docs/internals/design/clocks.md).
+    /// Fails if the floor is less than `age_ms` old, because it could then reject writes in progress. There is one exception. If
+    /// a wrong clock has pushed this disk's ballots far into the future, the floor may follow them there, because they would not
+    /// become old in any reasonable time (docs/internals/design/clocks.md).
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,
@@ -109,7 +109,7 @@ impl DiskReplica {
             "a floor must only rise, and be durable before it is acknowledged: {request:?}"
         );
 
-        // Do not answer in an epoch that has ended in the meantime.
+        // Check the epoch again, because the partition's members may have changed during the write.
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         Ok(match check_epoch(&guard, request.epoch) {
             Ok(()) => RaiseFloorReply::Raised,
@@ -174,8 +174,8 @@ impl DiskReplica {
         Ok(Ok(commits))
     }
 
-    /// Stores a birth bound, and then handles the Prepare as usual. From then on, this disk refuses new writes to the partition
-    /// that began before the bound.
+    /// Durably raises the partition's birth bound, so that this disk refuses new writes that began before that time. Then handles
+    /// the enclosed Paxos Prepare as usual.
     pub(crate) async fn prepare_bound(
         &self,
         request: PrepareBoundRequest,
@@ -267,9 +267,11 @@ impl DiskReplica {
         KeyState::decode(&row.state).ok()
     }
 
-    /// Returns up to `count` older versions of the owner's key from this disk, newest first, choosing those that the owner most
-    /// likely wrote. For a single write, the search goes back from shortly after the write began. For a multipart upload, it
-    /// starts at the newest.
+    /// Returns up to `count` older versions of an object from this disk, newest first. It picks those most likely to have been
+    /// created by `owner`, the write or upload that stored a chunk.
+    ///
+    /// For a single write, the search goes backwards from shortly after the write began. For a multipart upload, it starts at the
+    /// newest version.
     pub(crate) fn own_versions(&self, owner: &ChunkOwner, count: usize) -> Vec<KeyState> {
         /// A version is usually created within this time after its operation began.
         const SOON_MS: u64 = 1_000;

@@ -1,8 +1,8 @@
 //! Tracks each bucket's generation on this disk. The generation is a counter that rises when the bucket is removed or its
 //! settings change (docs/internals/design/buckets.md).
 //!
-//! Once a request carries a higher generation, the disk refuses requests with lower ones. It answers in the new generation only
-//! when that is durable. The log is written in order, so by then every write admitted earlier is durable too, or has failed.
+//! Once a request carries a higher generation, the disk refuses requests with lower ones. It answers that request only once the
+//! new generation is durable. The log is written in order, so by then every write admitted earlier is durable too, or has failed.
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::{Commit, Engine, EngineError, Mutation};
@@ -12,11 +12,13 @@ use std::collections::HashMap;
 
 #[derive(Default)]
 pub(super) struct Generations {
-    /// Generations seen since startup that may not be durable yet. For all other buckets, the engine's value applies.
+    /// The bucket generations (settings versions) that requests have raised, but that may not be durable yet. For all other
+    /// buckets, the engine's stored value applies.
     shown: RwLock<HashMap<BucketId, Generation>>,
 }
 
-/// A lock that keeps all bucket generations from rising. A write holds it from its check until its record is queued in the log.
+/// A lock that keeps every bucket's generation (settings version) from rising. A write takes it before checking its own
+/// generation, and holds it until the write is queued in the log.
 pub(super) struct Admission<'a> {
     shown: RwLockReadGuard<'a, HashMap<BucketId, Generation>>,
 }
@@ -35,13 +37,14 @@ impl Generations {
         }
     }
 
-    /// The generation that requests are checked against: the highest seen, durable or not.
+    /// Returns the highest generation (settings version) that this disk has seen for the bucket, even if it is not durable yet.
+    /// Requests with a lower one are refused.
     pub(super) fn held(&self, engine: &Engine, bucket: BucketId) -> Generation {
         self.admission().held(engine, bucket)
     }
 
-    /// Durably raises the bucket's generation to at least `generation`. On return, every write that was admitted under an older
-    /// generation is durable or has failed.
+    /// Durably raises the bucket's generation (settings version) to at least `generation`. On return, every write that was
+    /// admitted under an older generation is durable or has failed.
     pub(super) async fn adopt(
         &self,
         engine: &Engine,
@@ -70,7 +73,7 @@ impl Generations {
         let mut shown = self.shown.write();
         let held = shown.entry(bucket).or_default();
         *held = (*held).max(generation);
-        // Submitted under the lock, so that everything admitted earlier precedes it in the log.
+        // Submit while holding the lock, so that all writes that were admitted under an older generation come earlier in the log.
         engine.submit(Mutation::Generation { bucket, generation })
     }
 }

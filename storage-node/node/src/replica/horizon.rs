@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
-/// How often a disk raises its recorded horizon while it accepts writes, even if no promise requires that. An old copy of the
-/// disk is then recognisable by its lower horizon.
+/// How often a disk that accepts writes raises its horizon (the stored time limit on its promises), even if no promise requires
+/// that. A rolled-back snapshot of the disk can then be recognised by its lower horizon.
 const RAISE_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct HorizonKeeper {
@@ -26,7 +26,8 @@ struct Shared {
     state: Mutex<Horizon>,
     /// When the horizon was last raised, or `None` if it has not been raised since startup.
     raised_at: Mutex<Option<Instant>>,
-    /// Held while a new horizon is written. A caller that had to wait usually finds that the new horizon covers its ballot too.
+    /// Held while a new horizon (time limit on promises) is written to disk. A caller that had to wait for this lock usually
+    /// finds the new horizon high enough, and need not write another.
     recording: Arc<AsyncMutex<()>>,
 }
 
@@ -44,14 +45,14 @@ impl Shared {
     }
 }
 
-/// Records a safe horizon (upper limit of all promises) when a disk opens and one of the two slots of its anchor file is
-/// damaged. Blocks.
+/// Stores a safe horizon (time limit on all promises) when a disk opens and its stored horizon may be lost. The file `anchor` has
+/// two slots for the horizon, and this is called if one is damaged. Blocks.
 ///
-/// This release writes each horizon to both slots before it relies on it. Earlier releases wrote only one slot, which may be
-/// the damaged one. They promised no further ahead than their clock allowed, so the current clock gives a safe limit.
+/// This release writes each horizon to both slots before it relies on it. Earlier releases wrote only one slot, which may be the
+/// damaged one. They promised no further ahead than their clock allowed, so the current clock gives a safe limit.
 ///
-/// The horizon must be durable before it is reported. Otherwise the next start would find a lower one, and the disk would look
-/// like an old copy of itself.
+/// The new horizon must be durable before other nodes see it. Otherwise the next start would find a lower one, and the disk would
+/// look like a rolled-back snapshot.
 pub(super) fn cover_bad_slot(
     engine: &Engine,
     now_ms: u64,
@@ -87,8 +88,8 @@ impl HorizonKeeper {
         self.shared.state.lock().wait_ms(now_ms, max_skew_ms)
     }
 
-    /// Whether the recorded horizon reaches `wanted`, so that a ballot of that time may be promised at once. If the horizon is
-    /// nearly used up, this also starts renewing it in the background.
+    /// Whether a ballot with the time `wanted` may be promised at once, because it is within the horizon (the stored time limit
+    /// on promises). If it is close to that limit, this also starts raising the horizon in the background.
     pub(super) fn covers(&self, wanted: Timestamp) -> bool {
         let state = *self.shared.state.lock();
         if !state.covers(wanted) {
@@ -108,8 +109,8 @@ impl HorizonKeeper {
         true
     }
 
-    /// Durably raises the horizon to at least `wanted`. The caller must have checked that `wanted` is not too far ahead of the
-    /// clock.
+    /// Durably raises the horizon (time limit on promises) to at least `wanted`. The caller must have checked that `wanted` is
+    /// not too far ahead of the clock.
     pub(super) async fn cover(&self, wanted: Timestamp) -> Result<(), EngineError> {
         if self.shared.state.lock().covers(wanted) {
             return Ok(());
@@ -128,11 +129,11 @@ impl HorizonKeeper {
         is_covered && self.shared.was_raised_recently()
     }
 
-    /// Raises the horizon to cover `wanted`, or by one tick if it has not risen for a second. Call this after accepting a
-    /// write.
+    /// Raises the horizon (the stored time limit on promises) to cover `wanted`, or by one tick if it has not risen for a second.
+    /// Call this after accepting a write.
     ///
-    /// An old copy of a disk is recognised by its lower horizon. Some writes, such as repairs, come without a promise and would
-    /// otherwise leave the horizon unchanged.
+    /// A rolled-back snapshot of a disk is recognised by its lower horizon, so the horizon must rise as data is written. Promises
+    /// usually raise it, but some writes, such as repairs, come without one.
     pub(super) async fn raise_after_accept(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
         if self.shared.was_raised_recently() {

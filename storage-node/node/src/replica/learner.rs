@@ -1,8 +1,9 @@
-//! A disk's part in moving a partition (docs/internals/design/moves.md). A new member stores copies, an old member serves them,
-//! and a former member deletes its data.
+//! A disk's part in moving a partition (docs/internals/design/moves.md). A new member stores the partition's rows and chunks, an
+//! old member sends them, and a former member deletes its data.
 //!
-//! Every step is durable before the next begins, and each may be repeated after a crash. A new member first stores the old
-//! members' limits on writes, then records that it has joined, and finally that it has copied everything ("synced").
+//! Every step is durable before the next begins, and each may be repeated after a crash. A new member first stores the limits by
+//! which the old members refuse outdated writes, then records that it has joined, and finally that it has copied everything
+//! ("synced").
 
 use super::{DiskReplica, node_error};
 use futures_util::future::try_join_all;
@@ -23,7 +24,7 @@ use ringfort_wire::message::{
 };
 use std::collections::BTreeSet;
 
-/// How many rows or chunks one piece of a pass examines.
+/// How many rows or chunks one step of a scan examines.
 const EXAMINE: usize = 4_000;
 /// The bit mask that selects all 32 leaves (subdivisions) of a partition.
 const ALL_LEAVES: u32 = u32::MAX;
@@ -38,8 +39,9 @@ pub(crate) struct Learning {
     pub(crate) old: Vec<Replica>,
 }
 
-/// The limits that a new member takes over before it votes, so that it refuses the same old writes as the old members. Each is
-/// the highest value among a majority of them.
+/// The limits that a new member takes over before it votes, so that it refuses the same outdated writes as the old members. It
+/// refuses ballots up to `floor`, and new writes that began before `bound`. Each is the highest value among a majority of the old
+/// members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Adoption {
     pub(crate) floor: Ballot,
@@ -79,15 +81,15 @@ impl DiskReplica {
         learning
     }
 
-    /// Whether this disk has yet to take over the old members' limits (an [`Adoption`]). It may not vote in the partition until
-    /// then.
+    /// Whether this disk has yet to learn from the old members which outdated writes to refuse (an [`Adoption`]). It may not vote
+    /// in the partition until then.
     pub(crate) fn must_adopt(&self, learning: &Learning) -> bool {
         let facts = self.inner.engine.partition(learning.partition);
         facts.joined < learning.own.joined
     }
 
-    /// Returns the limits that a new member must take over from this disk. Answers only for the partitions in which this disk
-    /// votes in exactly the requested epoch.
+    /// Returns the limits by which this disk refuses outdated writes, for a new member to take over. A partition's entry is
+    /// `None` unless this disk votes there in exactly the requested epoch (membership version).
     pub(crate) fn sync_facts(
         &self,
         request: &SyncFactsRequest,
@@ -100,7 +102,8 @@ impl DiskReplica {
         }
 
         let engine = &self.inner.engine;
-        // Check the epochs before reading the horizon. The horizon then covers every promise that was made in an earlier epoch.
+        // Check the epochs first, and read the horizon (time limit on promises) afterwards. Once the disk is in the requested
+        // epoch, it makes no more promises in earlier ones, so the horizon covers all of those.
         let facts = request.replicas.iter().map(|(to, partition, epoch)| {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             is_this.then(|| {
@@ -176,7 +179,7 @@ impl DiskReplica {
                 rows.push(None);
                 continue;
             };
-            // If the body is unreadable, another member's copy is used.
+            // If the body is unreadable, return no row. The caller then fetches it from another member.
             let Ok(body) = engine.body(&row).await else {
                 rows.push(None);
                 continue;
@@ -237,7 +240,8 @@ impl DiskReplica {
         }
     }
 
-    /// One page of this disk's chunks in the given leaves, whether or not it is a member of their partitions.
+    /// Returns one page of this disk's chunks in the given leaves (subdivisions of partitions). This also works for partitions
+    /// that the disk has left.
     pub(crate) async fn chunks_in(
         &self,
         leaves: &LeafMasks,
@@ -275,11 +279,11 @@ impl DiskReplica {
         }
     }
 
-    /// Makes this disk a voting member of new partitions. It first stores the limits taken from the old members, and then
-    /// records that it has joined.
+    /// Makes this disk a voting member of new partitions. It first stores the limits by which the old members refuse outdated
+    /// writes, and then records that it has joined.
     ///
-    /// Each floor is above every ballot that the old members may have promised, so this disk keeps their promises by refusing
-    /// all writes up to the floor. Only rows that it copies may have lower ballots.
+    /// The disk refuses all writes with ballots up to each adoption's `floor`. That covers every ballot that the old members may
+    /// have promised, so this disk keeps their promises. Only rows that it copies from them may have lower ballots.
     pub(crate) async fn adopt_as_new(
         &self,
         adoptions: &[(Learning, Adoption)],
@@ -287,8 +291,8 @@ impl DiskReplica {
     ) -> Result<(), EngineError> {
         self.adopt_facts(adoptions, generations).await?;
         let engine = &self.inner.engine;
-        // Record the joins only now that the limits are durable. Otherwise a crash could leave a voting member without its
-        // limits.
+        // Record the joins only now that the limits are durable. Otherwise a crash could leave a voting member that accepts
+        // outdated writes.
         let mut commits = Vec::new();
         for (learning, adoption) in adoptions {
             invariant!(
@@ -312,15 +316,16 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably raises the limits below which this disk refuses writes: each partition's floor and birth bound, and each
-    /// bucket's generation. Never lowers any.
+    /// Durably raises the limits by which this disk refuses outdated writes. Each partition has a floor for a write's ballot and
+    /// a bound for its start time, and each bucket has a generation (settings version). Never lowers any of them.
     pub(crate) async fn adopt_facts(
         &self,
         adoptions: &[(Learning, Adoption)],
         generations: &[(BucketId, Generation)],
     ) -> Result<(), EngineError> {
         let engine = &self.inner.engine;
-        // Raise the generations concurrently, so that they share fsyncs. There may be many: each removed bucket leaves one.
+        // Store the buckets' generation counters concurrently, so that they share fsyncs. There may be many, because even removed
+        // buckets keep theirs.
         let raised = generations.iter().map(|(bucket, generation)| {
             let held = &self.inner.generations;
             held.adopt(engine, *bucket, *generation)
@@ -351,8 +356,8 @@ impl DiskReplica {
         Ok(row.is_some_and(|row| row.ballot >= ballot))
     }
 
-    /// Stores a row that was copied from another disk. The value is already decided, so promises and floors do not apply. A
-    /// copy that is older than the stored row changes nothing, because the engine keeps the highest ballot.
+    /// Stores a row that was copied from another disk. Its value is already agreed, so the checks that refuse writes with low
+    /// ballots do not apply. If this disk has a newer value, nothing changes, because the engine keeps the highest ballot.
     pub(crate) async fn copy_row(
         &self,
         learning: &Learning,
@@ -398,9 +403,10 @@ impl DiskReplica {
     /// Starts voting in the partitions that `unsafe-recover` has assigned to this disk without a majority to copy from, and
     /// returns how many. Skips those that are still being copied under the previous layout (`copying`).
     ///
-    /// If no member survived, the disk starts empty. It also starts empty if a member that joined earlier survived: this disk
-    /// had not copied anything yet, and rows from an earlier membership would bring deleted data back. Otherwise it keeps the
-    /// rows that it can read.
+    /// The disk keeps the rows that it can read, except in two cases, in which it starts empty:
+    /// - No member of the partition survived.
+    /// - A member survived that joined before this disk. This disk had then not copied anything yet, so its rows are from an
+    ///   earlier time as a member, and would bring deleted data back.
     pub(crate) async fn begin_recovered(
         &self,
         layout: &Layout,
@@ -456,8 +462,8 @@ impl DiskReplica {
         for number in 0..layout.partition_count() {
             let partition = PartitionId(number);
             let Some(row) = layout.row(partition) else {
-                // The partition's pool has been dropped, but a disk that was out or had just left may still hold some of its
-                // chunks.
+                // The partition no longer exists, because its pool (set of erasure-coded partitions) has been dropped. This disk
+                // may still hold some of its chunks, if it was out of service then or had only just left the partition.
                 if !self.inner.engine.digest(partition).chunks.is_empty() {
                     left.push((partition, self.inner.engine.partition(partition)));
                 }
@@ -515,7 +521,7 @@ impl DiskReplica {
         commit.await.expect("the disk works");
     }
 
-    /// Raises the horizon as if the disk's clock had once reached `time`.
+    /// Raises the disk's stored time limit on promises (its horizon), as if its clock had once reached `time`.
     pub(crate) async fn promise_up_to_for_test(&self, time: Timestamp) {
         let covered = self.inner.horizon.cover(time);
         covered.await.expect("the disk works");

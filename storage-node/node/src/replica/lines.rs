@@ -1,6 +1,6 @@
 //! Queues the Prepare requests that wait for the same key. The lowest ballot goes first, because once a higher one is promised,
-//! all lower ones must be refused (docs/internals/design/register.md). This only delays answers, so safety does not depend on
-//! it.
+//! all lower ones must be refused (docs/internals/design/register.md). The queue only delays replies, so correctness does not
+//! depend on it.
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
@@ -44,7 +44,8 @@ impl PrepareQueues {
 impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         let mut lines = self.lines.0.lock();
-        // A duplicate of this Prepare shares its entry, and may have removed it already.
+        // The entry may be gone already: if the same Prepare arrived twice, both requests share one entry, and the first to
+        // finish removes it.
         let Some(line) = lines.get_mut(self.key) else {
             return;
         };

@@ -11,7 +11,8 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{LinkChunkReply, LinkChunkRequest, LinkObstacle};
 
 impl DiskReplica {
-    /// Links a chunk, and acknowledges it once the link is fsynced. A chunk that is already stored is acknowledged again.
+    /// Stores a new chunk as a link that shares the bytes of an existing one, and acknowledges it once the link is fsynced. If
+    /// the new chunk is already stored, it is simply acknowledged.
     pub(crate) async fn link_chunk(
         &self,
         request: LinkChunkRequest,
@@ -39,8 +40,8 @@ impl DiskReplica {
         let held = engine.chunk_facts(source).await.map_err(node_error)?;
 
         let commit = {
-            // As in `store_chunk`: check the epoch again, and hold the lock so that it cannot change until the record is
-            // queued.
+            // Check again that the partition's epoch (membership version) is the requested one, and hold the lock so that it
+            // cannot change until the link is queued in the log. See `store_chunk`.
             let memberships = self.inner.members.memberships();
             let guard = self.guard_in(&memberships, to, partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -79,12 +80,13 @@ impl DiskReplica {
     }
 }
 
-/// Returns the id of the piece of `source` that the new piece `id` can link to: fragment 2 for fragment 2, for example. Returns
-/// `None` if the two cannot be linked.
+/// Returns the id of the stored data whose bytes `id` can share, when the chunk `source` is duplicated. For example, if `id` is
+/// fragment 2 of the new chunk, that is fragment 2 of `source`. Returns `None` if they cannot share bytes.
 fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     let piece = match (PieceId::parse(source.0), PieceId::parse(id.0)) {
         (None, None) => source,
-        // Small chunks are never linked. Their ids determine which disks hold them, so the link could be on the wrong disk.
+        // Small chunks cannot share bytes. They are stored on only some of the members, depending on their id, so the new chunk
+        // may belong on other disks than its source.
         (Some(source), Some(id))
             if source.piece() == Piece::Whole && id.piece() != Piece::Small =>
         {
@@ -95,13 +97,14 @@ fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     (piece != id).then_some(piece)
 }
 
-/// Whether the stored record `held`, whose id is `piece`, really contains that piece of `chunk`.
+/// Whether the data stored under the id `piece` really is `chunk`, or the right fragment of it. `held` is the metadata of the
+/// stored data.
 fn is_piece_of(chunk: &ChunkRef, piece: ChunkId, held: &ChunkFacts) -> bool {
     let Some(Piece::Fragment(index)) = PieceId::parse(piece.0).map(PieceId::piece) else {
         return (held.len_bytes, held.digest) == (chunk.len, chunk.digest);
     };
-    // `chunk` does not include the digests of its fragments. But a fragment's digest encodes its index and identifies its chunk
-    // by salt and length, so compare those.
+    // The fragment's expected digest is unknown, because `chunk` has only the digest of the whole. But a fragment's digest
+    // encodes its index, and identifies its chunk by salt and length, so compare those.
     let chunk_seal = ChunkSeal::parse(&chunk.digest, chunk.len);
     let fragment_seal = FragmentSeal::parse(&held.digest, held.len_bytes);
     chunk_seal

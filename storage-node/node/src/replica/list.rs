@@ -1,5 +1,5 @@
-//! Lists the rows of a bucket's shards on one node. The disks' rows are merged in key order, common prefixes are folded and
-//! skipped, and the work is bounded by time and by the rows examined.
+//! Lists the keys in some shards of a bucket on one node, merging the rows of its disks in key order. Keys under a common prefix
+//! yield one entry, and the rest of them are skipped. Each request is limited in time and in the number of rows examined.
 
 use super::{DiskReplica, node_error};
 use ringfort_engine::{Engine, EngineError, ListedRow, TimeSlice, is_bare};
@@ -26,11 +26,11 @@ const BATCH: usize = 256;
 const BATCH_AFTER_JUMP: usize = 4;
 /// How many rows a cursor fetches at a time near the expected end of a page.
 const BATCH_NEAR_END: usize = 16;
-/// The maximum number of entries in one answer, whatever was requested: it must fit in a frame.
+/// The maximum number of entries in one reply, whatever was requested. The reply must fit in a network frame.
 pub(super) const ENTRIES_MAX: usize = 5_000;
-/// The maximum total size of the entries in one answer: half of a network frame.
+/// The maximum total size of the entries in one reply: half of a network frame.
 pub(super) const BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The maximum number of rows that one answer examines, whatever was requested.
+/// The maximum number of rows to examine for one reply, whatever was requested.
 const EXAMINE_MAX: u32 = 50_000;
 
 /// Runs a listing on the disks that the request names.
@@ -122,9 +122,10 @@ pub(super) async fn walking<T: Send + 'static>(
 }
 
 impl DiskReplica {
-    /// Checks the request's epoch and generation for one shard.
+    /// Checks that a request for one shard has the current epoch (membership version) of its partition, and the current
+    /// generation (settings version) of its bucket.
     ///
-    /// If this disk no longer votes for the shard, returns a refusal with the claimed epoch instead of an error. An error would
+    /// If this disk is no longer a replica of the shard, this returns a refusal that repeats the request's epoch. An error would
     /// fail the request for all other shards on this node too.
     fn admit_shard(
         &self,
@@ -152,8 +153,8 @@ impl DiskReplica {
         }
     }
 
-    /// Raises a bucket's generation on this disk. Returns a refusal if the request's epoch or generation is wrong for this
-    /// shard.
+    /// Raises a bucket's generation (settings version) on this disk, so that requests based on older settings are refused.
+    /// Returns a refusal if this request's own generation or partition epoch is wrong for the shard.
     pub(crate) async fn raise(
         &self,
         request: &RaiseRequest,
@@ -249,7 +250,8 @@ pub(super) struct Walk {
     examined: u32,
 }
 
-/// What a listing finds: a row, or the first live row under a common prefix, which stands for all the rest.
+/// One result of a listing. It is either a single row or, if `prefix` is set, a common prefix together with the first live row
+/// under it.
 pub(super) struct ListingItem {
     pub(super) row: ListedRow,
     pub(super) shard: Shard,
@@ -296,7 +298,8 @@ impl Walk {
         }
     }
 
-    /// The next row of any disk, with its shard if that shard was requested from the disk.
+    /// Returns the next row in key order across all disks. Its shard is `None` if that shard was not requested from the row's
+    /// disk, in which case the row must not be listed.
     fn next(
         &mut self,
         request: &ListRequest,
@@ -309,8 +312,8 @@ impl Walk {
         };
         let shard = placement::shard_of(key, request.shard_count);
         let is_asked = |cursor: &Cursor| cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
-        // Several disks may hold the key. Return the row of the disk that was asked for this shard first. If the page ended
-        // after another disk's row, the next page would start after the key and miss it.
+        // Several disks may hold this key, but only the row of the disk that was asked for its shard gets listed. Return that row
+        // first. Otherwise the page could end just before it, and the next page would start after the key and miss it.
         let holds = |cursor: &Cursor| cursor.head() == Some(key);
         let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
         let index = asked.or_else(|| self.cursors.iter().position(holds));
@@ -360,8 +363,8 @@ impl Walk {
                 continue;
             }
 
-            // The index may return extra rows without uploads, depending on when it was last checkpointed. Filter them out, so
-            // that equal replicas send the same rows.
+            // If only rows with uploads are wanted, the index may return others too, depending on when it was last checkpointed.
+            // Filter those out, so that equal replicas send the same rows.
             let is_wanted = !is_sparse(request) || mentions_uploads(&row.state);
             let Some(shard) = shard.filter(|_| is_wanted) else {
                 position = After::Key(row.key.into());
@@ -381,7 +384,8 @@ impl Walk {
             };
             live += usize::from(is_live);
 
-            // An older version cannot stand for a common prefix: only its key's main row says whether it still exists.
+            // Only a live main row proves that a common prefix exists. The row of an older version does not, because the object's
+            // main row may say that this version has been removed.
             let prefix = common_prefix(own, &request.prefix, request.delimiter.as_deref())
                 .filter(|_| is_live && version.is_none())
                 .map(str::to_owned);
@@ -406,7 +410,7 @@ impl Walk {
     }
 }
 
-/// Whether to omit the rows that mention no upload.
+/// Whether this is a listing of multipart uploads that asks to omit the keys without any upload.
 fn is_sparse(request: &ListRequest) -> bool {
     request.what == ListWhat::Uploads && request.examine_limit & SPARSE_LISTING != 0
 }
@@ -467,7 +471,7 @@ impl ListingItem {
     }
 }
 
-/// The listing entry for a row of uploads or versions.
+/// Builds a row's entry for a listing of multipart uploads or of object versions.
 fn entry_of(what: ListWhat, key: ObjectKey, accepted: Ballot, state: &KeyState) -> ListEntry {
     match what {
         ListWhat::Objects | ListWhat::Uploads => ListEntry::Row {
@@ -486,7 +490,7 @@ fn entry_of(what: ListWhat, key: ObjectKey, accepted: Ballot, state: &KeyState) 
     }
 }
 
-/// Where the walk begins: at the later of prefix and position.
+/// Returns where a listing begins: at the request's prefix, or at the position to resume from if that comes later.
 fn start_of(request: &ListRequest) -> Bound<Vec<u8>> {
     let prefix = request.prefix.as_bytes();
     match &request.after {
@@ -511,7 +515,8 @@ fn end_of(prefix: &str, up_to: Option<Vec<u8>>) -> Option<Vec<u8>> {
     behind.into_iter().chain(up_to).min()
 }
 
-/// The smallest byte string greater than all that begin with `prefix`, which is UTF-8 and so contains no 0xff.
+/// Returns the smallest byte string that sorts after everything starting with `prefix`, for example `a0` for `a/`. The prefix is
+/// UTF-8, so its last byte is never 0xff.
 fn successor(prefix: &[u8]) -> Vec<u8> {
     let mut bound = prefix.to_vec();
     if let Some(last) = bound.last_mut() {

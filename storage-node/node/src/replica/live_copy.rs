@@ -1,8 +1,8 @@
 //! Detects a disk whose files were copied while it was running, which otherwise looks like a disk after a crash
 //! (docs/internals/design/restores.md).
 //!
-//! A running disk writes the creation time of a witness file into a note. Copying gives the witness a new creation time, so the
-//! two no longer match. All functions block.
+//! While a disk runs, one file (the note) contains the creation time of another (the witness). Copying gives the witness a new
+//! creation time, so the two no longer match. All functions block.
 
 use ringfort_control::file::{self, Secrecy};
 use std::path::Path;
@@ -13,7 +13,8 @@ const NOTE: &str = "member/running";
 /// backup that is copied over the original folder is detected too.
 const WITNESS: &str = "member/witness";
 
-/// When a file was created, if the file system knows. A snapshot keeps that time, and a copy does not.
+/// Returns a file's creation time as text, if the file system records it. A file system snapshot preserves that time, but copying
+/// the file does not.
 fn birth_time(file: &Path) -> Option<Vec<u8>> {
     let created = file.metadata().ok()?.created().ok()?;
     let since_1970 = created.duration_since(UNIX_EPOCH).ok()?;
@@ -26,14 +27,14 @@ pub(super) fn is_live_copy(disk: &Path) -> bool {
     !file::read(&disk.join(NOTE)).is_ok_and(|noted| noted.is_none_or(is_own))
 }
 
-/// Records whether the disk is running. A stop empties the note instead of deleting it, because a backup tool that never
-/// deletes files would keep the outdated note.
+/// Records in the file `NOTE` whether the disk is running. When the disk stops, the file is emptied instead of deleted, because a
+/// backup tool that never deletes files would keep the outdated one.
 pub(super) fn note_running(disk: &Path, is_running: bool) {
     let write =
         |name: &str, bytes: &[u8]| file::write_durably(&disk.join(name), bytes, Secrecy::Plain);
     let has_birth_times = birth_time(&disk.join("anchor")).is_some();
-    // Empty the note before replacing the witness file. Otherwise a crash could leave the two mismatched, which looks like a
-    // copy.
+    // `NOTE` holds the creation time of `WITNESS`, so empty it before recreating `WITNESS`. Otherwise a crash could leave the two
+    // mismatched, as if the folder had been copied.
     let mut written = write(NOTE, &[]);
     if has_birth_times {
         written = written.and_then(|()| write(WITNESS, &[]));
@@ -41,7 +42,7 @@ pub(super) fn note_running(disk: &Path, is_running: bool) {
     if let Some(time) = birth_time(&disk.join(WITNESS)).filter(|_| is_running) {
         written = written.and_then(|()| write(NOTE, &time));
     }
-    // A full disk must still start and stop.
+    // Only log a failure, because a disk that is too full for these files must still be able to start and stop.
     if let Err(error) = written {
         tracing::warn!(%error, "cannot note on a disk whether it runs");
     }

@@ -1,10 +1,10 @@
-//! The partitions that this disk is a member of: as which replica, in which epoch, and whether it votes.
+//! Tracks which partitions this disk is a member of, and whether it votes (takes part in reads and writes) in each.
 //!
-//! A partition's epoch rises when its members change. The disk stores an epoch before it answers any request in it, and never
-//! answers in an older one (docs/internals/design/moves.md). While it writes a new epoch, the membership is *closed* and
-//! requests wait.
+//! A partition's *epoch* is a version number that rises when its members change, and each request names one. The disk stores an
+//! epoch before it serves any request with it, and from then on refuses older ones (docs/internals/design/moves.md). While it
+//! writes a new epoch, the membership is *closed* and requests wait.
 //!
-//! The epoch's record follows all earlier writes in the log, so those are durable before the first answer in the new epoch.
+//! The epoch's record follows all earlier writes in the log, so those are durable before the first reply in the new epoch.
 //! Otherwise a new member that copies the partition could miss a write that was still queued.
 
 use super::PoolSlot;
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
-/// How long a request waits for a newer epoch to become durable: enough for a few fsyncs.
+/// How long a request waits while a change of its partition's members is being written to disk. This is enough for a few fsyncs.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub(super) struct Members {
     progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
 }
 
-/// This disk's place in a partition.
+/// This disk's membership in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Membership {
     epoch: Epoch,
@@ -56,14 +56,14 @@ struct Membership {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Standing {
     Votes,
-    /// A newer epoch is being written to disk.
+    /// The partition's members are changing. Requests wait until the new epoch (membership version) is written to disk.
     Closed,
-    /// The disk is a new member, and does not vote until it has taken over the old members' limits on writes.
+    /// The disk is a new member, and does not vote until it has learned from the old members which outdated writes to refuse.
     New,
 }
 
-/// A lock that keeps all memberships and epochs from changing. A write holds it from its check until its record is queued in
-/// the log.
+/// A lock that keeps this disk's memberships and their epochs (versions) from changing. A write takes it before checking its
+/// epoch, and holds it until the write is queued in the log.
 pub(super) struct LockedMemberships<'a>(RwLockReadGuard<'a, PartitionMap<Membership>>);
 
 impl LockedMemberships<'_> {
@@ -96,8 +96,8 @@ impl LockedMemberships<'_> {
 }
 
 impl Members {
-    /// Applies a layout: suspends the memberships whose epoch rises, stores the new epochs, and then resumes serving. A
-    /// partition never goes back to an epoch below the stored one.
+    /// Applies a layout. For each partition whose epoch (membership version) has risen, this suspends requests, stores the new
+    /// epoch, and then resumes serving. A partition never goes back to an epoch below the stored one.
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
 
@@ -141,7 +141,8 @@ impl Members {
 
         // Stop admitting writes in the old epochs before the new epochs are queued in the log.
         self.close(&next);
-        // Update the placement first, because the partitions of a new storage class need it as soon as they serve requests.
+        // Update the mapping from chunks to partitions first, because the partitions of a new storage class need it as soon as
+        // they serve requests.
         *self.chunk_placement.write() = Some(layout.chunk_placement());
 
         for commit in submit_epochs_and_joins(engine, layout, &rising, &next) {
@@ -149,8 +150,8 @@ impl Members {
         }
         for commit in submit_endings(engine, &ended) {
             match commit.await {
-                // A disk that accepts no writes cannot record the end of its memberships. That is safe, because neither this
-                // layout nor a later one lets it vote there.
+                // A disk that accepts no writes cannot record that it has left these partitions. That is safe to ignore, because
+                // neither this layout nor a later one lets it vote in them.
                 Ok(_) | Err(EngineError::WritesClosed { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -165,8 +166,8 @@ impl Members {
                         .is_none_or(|old| old.epoch <= membership.epoch),
                     "the epoch of partition {partition} must not fall"
                 );
-                // A new member may have finished joining while the epochs were being written. Let it vote now, because `open`
-                // will not be called for it again.
+                // This disk may have finished joining the partition since `next` was computed. If so, let it vote now, because
+                // `open` will not be called again.
                 let has_joined =
                     || engine.partition(*partition).joined == membership.replica.joined;
                 if membership.standing == Standing::New && has_joined() {
@@ -222,7 +223,8 @@ impl Members {
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut memberships = self.memberships.write();
         let membership = memberships.get_mut(&partition);
-        // A join is valid only in the epoch in which it was made, but a merge of restored backups is valid in any.
+        // A normal join counts only if the partition's epoch (membership version) has not changed meanwhile. A disk that has
+        // merged restored backups may start voting in any epoch.
         let membership = membership.filter(|it| it.epoch == epoch || merges(replica.joined));
         match membership.filter(|it| it.replica == replica) {
             Some(membership) if membership.standing == Standing::New => {
@@ -235,7 +237,7 @@ impl Members {
         }
     }
 
-    /// Waits while a new epoch of the partition is being written to disk.
+    /// Waits while a new epoch (membership version) of the partition is being written to disk.
     ///
     /// # Errors
     /// `Unavailable` if its epoch does not become durable in time.
@@ -245,7 +247,7 @@ impl Members {
         }
         let opens = async {
             loop {
-                // Register before checking: the membership may open in between.
+                // Register for the notification before checking, so that one that is sent just after the check is not missed.
                 let mut opened = std::pin::pin!(self.opened.notified());
                 opened.as_mut().enable();
                 if !self.is_closed(partition) {
@@ -318,8 +320,10 @@ impl Members {
             .map(|membership| membership.replica)
     }
 
-    /// Whether the partition's chunks belong on this disk. False for a new member that does not vote yet: it will copy all
-    /// chunks anyway, and if its move were cancelled first, nothing would ever delete the chunks that it had fetched.
+    /// Whether this disk should fetch the partition's chunks when it finds them missing.
+    ///
+    /// False for a new member that does not vote yet. It will copy all chunks anyway, and if its move were cancelled first,
+    /// nothing would ever delete the chunks that it had fetched.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
         let memberships = self.memberships.read();
         let membership = memberships.get(&partition);
@@ -363,8 +367,8 @@ impl Members {
         });
     }
 
-    /// Returns the partitions in which the layout still lists a replica that this disk has lost or given up, each with the
-    /// epoch at which that replica joined.
+    /// Returns the partitions in which the layout still lists this disk, although the disk has lost or given up its replica. Each
+    /// comes with the epoch (layout version) at which that replica joined.
     pub(super) fn ended(&self, engine: &Engine, layout: &Layout) -> Vec<(PartitionId, Epoch)> {
         self.with_progress(engine, layout, |progress| {
             let lost = progress.lost.iter();
@@ -395,8 +399,8 @@ impl Members {
 pub(crate) struct Basis {
     layout: (Era, u64),
     fact_changes: u64,
-    /// The number of layouts that the disk has applied. Memberships in memory change a moment after their records are stored,
-    /// so `fact_changes` alone could miss the change.
+    /// The number of layouts that the disk has applied. `fact_changes`, which counts writes of partition metadata, is not enough,
+    /// because the memberships in memory change a moment after those writes.
     adopted: u64,
 }
 
@@ -405,7 +409,7 @@ pub(crate) struct Basis {
 struct Progress {
     synced: Vec<(DiskId, PartitionId, Epoch)>,
     learning: Vec<(DiskId, PartitionId, Epoch)>,
-    /// The partitions in which the layout lists a replica that the disk has lost or given up.
+    /// The partitions in which the layout still lists this disk, although the disk has lost or given up its replica.
     lost: Vec<(DiskId, PartitionId, Epoch)>,
 }
 
@@ -459,7 +463,8 @@ impl Progress {
     }
 }
 
-/// Returns the latest epoch at which a disk joined these members, if it is among them. `disk` is its index in the layout.
+/// Returns the epoch (layout version) at which a disk last joined a partition, or `None` if it is not among `members`. `disk` is
+/// the disk's index in the layout.
 fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     let sets: [&[ringfort_ring::layout::Member]; 2] = match members {
         RowMembers::Stable(members) => [members, &[]],
@@ -472,17 +477,19 @@ fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     own.map(|member| member.joined).max()
 }
 
-/// Returns the replica that a disk is in a partition. While a disk rejoins after losing data, the layout lists it twice, and
-/// the entry that joined later counts.
+/// Returns a disk's identity as a member of a partition, or `None` if it is not one. While a disk is being refilled after losing
+/// data, the layout lists it twice. This returns the entry that joined later.
 fn identity_in(layout: &Layout, partition: PartitionId, disk: DiskId) -> Option<Replica> {
     let members = layout.rule(partition)?.members();
     let own = members.into_iter().filter(|one| one.disk == disk);
     own.max_by_key(|one| one.joined)
 }
 
-/// Decides from a disk's stored `facts` whether it can vote as `replica`, or has to join first. Members that have been there
-/// since the partition was `created` vote at once, because there is nothing to copy. Returns `None` if the disk has since
-/// joined as a later replica.
+/// Decides whether a disk can vote in a partition as `replica`, or has to join first. `facts` is what the disk has stored about
+/// the partition.
+///
+/// A disk that has been a member since the partition was `created` votes at once, because there is nothing to copy. Returns
+/// `None` if `replica` is outdated, because the disk has since joined again.
 fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<Standing> {
     match facts.joined.cmp(&replica.joined) {
         std::cmp::Ordering::Equal => Some(Standing::Votes),
@@ -492,15 +499,16 @@ fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<
     }
 }
 
-/// Returns the epoch up to which `unsafe-recover` has revoked a disk's memberships, or 0 if it has not.
+/// If `unsafe-recover` has given up this disk, returns the cut-off: all its memberships that began at or before this epoch are
+/// revoked. Otherwise returns 0.
 fn given_up(layout: &Layout, disk: DiskId) -> Epoch {
     let entry = layout.disk(disk).map(|(_, entry)| entry);
     let entry = entry.filter(|entry| entry.standing == DiskStanding::Out);
     entry.map_or(Epoch(0), |entry| entry.given_up)
 }
 
-/// Submits the records that end these memberships. The disk was given up, so it must not vote again even where the layout still
-/// lists it.
+/// Queues log records which say that this disk is no longer a replica of the `ended` partitions. A forced recovery has given the
+/// disk up, so it must not vote again even where the layout still lists it.
 fn submit_endings(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
     let lost = ended.iter().map(|(partition, joined)| {
         engine.submit(Mutation::Lost {
@@ -511,8 +519,8 @@ fn submit_endings(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit
     lost.collect()
 }
 
-/// Submits the records that a layout requires: each epoch in `rising`, and a join for each new partition of which this disk is
-/// a founding member.
+/// Queues the log records for applying a layout. They store each new epoch (membership version) in `rising`, and that this disk
+/// has joined each newly created partition that it is an initial member of.
 fn submit_epochs_and_joins(
     engine: &Engine,
     layout: &Layout,

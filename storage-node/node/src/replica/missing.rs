@@ -1,5 +1,5 @@
-//! Chunks that an accepted manifest refers to and that this disk should have but lacks. They are fetched from the other replicas
-//! before any other repair (docs/internals/design/bodies.md).
+//! Finds and fetches missing chunks: those that an object refers to and that belong on this disk, but are not here. They are
+//! fetched from the other replicas before any other repair (docs/internals/design/bodies.md).
 
 use super::DiskReplica;
 use super::chunks::verify;
@@ -21,7 +21,8 @@ use tokio::time::Instant;
 /// How long to wait before fetching a chunk that an object refers to. The chunk may still be on its way, because its writer
 /// waited only for a majority of the replicas.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The minimum size of a chunk reference in a state: its id, its length and its digest.
+/// The minimum encoded size of a reference to a chunk: its id, length and digest. A row whose state is shorter refers to no
+/// chunk.
 const CHUNK_BYTES_MIN: usize = 16 + 1 + 32;
 
 enum NotFetched {
@@ -32,7 +33,8 @@ enum NotFetched {
 
 enum FetchOutcome {
     Here,
-    /// No other member has the chunk. Carries the chunk's owner, if that is known and the chunk belongs on this disk.
+    /// No other member has the chunk. Holds the write or upload that stored it, if that is known and the chunk belongs on this
+    /// disk.
     NobodyHas(Option<ChunkOwner>),
     NotYet,
 }
@@ -90,8 +92,8 @@ impl DiskReplica {
         }
     }
 
-    /// Queues a chunk for repair if it belongs on this disk and is missing. An erasure-coded chunk is also queued if the disk
-    /// has a surplus piece to delete. Returns whether there is something that repair can do.
+    /// Queues a chunk for repair if it belongs on this disk and is missing. An erasure-coded chunk is also queued if the disk has
+    /// an extra fragment or copy of it to delete. Returns whether there is something that repair can do.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
         if let Some(id) = PieceId::parse(chunk.id.0)
             && let Some(slot) = self.slot_for(id)
@@ -119,7 +121,7 @@ impl DiskReplica {
         is_lacking && !self.inner.missing.is_lost(chunk.id)
     }
 
-    /// Reads every waiting list, due or not, and returns how many there were.
+    /// Reads all queued chunk lists of large objects at once, even those that are not due yet. Returns how many there were.
     #[cfg(test)]
     pub(super) async fn expand_all(&self, transport: &dyn Transport, layout: &Layout) -> usize {
         let lists = self.inner.missing.take_lists();
@@ -189,7 +191,8 @@ impl DiskReplica {
         self.inner.missing.mark_lost(chunk)
     }
 
-    /// Stops waiting for a chunk that no member has.
+    /// Removes a chunk that no other member has from the fetch queue. If this disk has a damaged copy, remembers that it is the
+    /// only one.
     pub(crate) fn write_off(&self, chunk: ChunkId) {
         if self.has_chunk(chunk) {
             self.inner.missing.note_nowhere(chunk);
@@ -198,8 +201,8 @@ impl DiskReplica {
         }
     }
 
-    /// Moves an erasure-coded chunk from the fetch queue to the rebuild queue. It was queued before this disk had joined its
-    /// partition.
+    /// Moves an erasure-coded chunk from the fetch queue to the rebuild queue, where it belongs. Such a chunk ends up in the
+    /// fetch queue if it is queued before this disk has joined its partition.
     fn pass_to_rebuilds(&self, id: ChunkId, wanted: &WantedChunk) {
         self.inner.missing.found(id);
         if let Some((chunk, owner)) = wanted.named.clone() {
@@ -240,7 +243,7 @@ impl DiskReplica {
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
                 let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data).await;
-                // Charge the rate limiter only after the fetch, so that chunks that nobody can deliver use up no bandwidth.
+                // Charge the rate limiter only after a successful fetch, so that failed attempts do not use up the allowance.
                 limiter.give_way(chunk.len.into()).await;
                 if is_kept {
                     FetchOutcome::Here
@@ -311,8 +314,8 @@ impl DiskReplica {
         })
     }
 
-    /// A chunk's length, digest and owner: from a manifest, else from this disk's own (damaged) record, else from another
-    /// replica.
+    /// Returns a chunk's length, digest and owner. Tries the queue entry first, then the metadata of this disk's damaged copy,
+    /// and finally the other replicas.
     async fn description(
         &self,
         transport: &dyn Transport,
@@ -334,7 +337,7 @@ impl DiskReplica {
         self.described_by_peers(transport, layout, id).await
     }
 
-    /// A chunk's description from the first other replica that has it.
+    /// Asks the other replicas for a chunk's length, digest and owner, and returns the first reply that has them.
     async fn described_by_peers(
         &self,
         transport: &dyn Transport,
@@ -375,7 +378,7 @@ impl DiskReplica {
                     if let Some(described) = reply.chunks.into_iter().find(|(it, _)| it.id == id) {
                         return Ok(described);
                     }
-                    // A replica whose record of the chunk is unreadable also ends up here: it has no copy to offer.
+                    // This replica lacks the chunk, or cannot read its metadata. Either way, it has no copy to offer.
                 }
                 _ => are_all_without = false,
             }
@@ -398,7 +401,7 @@ impl DiskReplica {
         self.inner.engine.has_chunk(chunk).unwrap_or(false)
     }
 
-    /// Whether this disk has room for a copy of a chunk.
+    /// Whether this disk has room for chunks that repair fetches from other disks. Repair may use half of the reserved space.
     pub(crate) fn has_room_for_copies(&self) -> bool {
         self.inner.engine.has_room_for_copies()
     }

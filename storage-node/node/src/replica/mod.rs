@@ -83,7 +83,8 @@ struct Inner {
     deletions: Deletions,
     log_changes: feeds::LogChanges,
     recovery: RecoveryReport,
-    /// The state of this start-up of the disk. The disk answers nothing until the cluster confirms that it is not an old copy.
+    /// The state of this start-up of the disk. The disk serves no data until the cluster confirms that it is not an outdated
+    /// copy, such as a rolled-back snapshot.
     start: Start,
 }
 
@@ -104,8 +105,8 @@ impl DiskReplica {
             cover_bad_slot(&engine, environment.now_ms(), max_skew_ms)?;
         }
 
-        // In a restored backup, the layout file may be older or newer than the log. Trust the memberships that the restore mark
-        // took from that file only where the log agrees with them.
+        // After a restore, `mark.rows` lists the partitions that this disk belonged to, according to the layout file in its
+        // backup. That file may be older or newer than the backup's log, so keep only the entries that the log agrees with.
         start.mark.lock().rows.retain(|partition, past| {
             let facts = engine.partition(*partition);
             !start.was_restored || (facts.epoch, facts.joined) == (past.epoch, past.joined)
@@ -189,7 +190,8 @@ impl DiskReplica {
         self.inner.start.standing() == StartStanding::Confirmed
     }
 
-    /// Returns why this disk is out of service, or `None` if it is serving or only waiting to begin.
+    /// Returns why this disk is out of service, or `None` if it is serving. Also returns `None` if it is only waiting for its
+    /// start to be confirmed, or for a restore to finish.
     pub(crate) fn why_out_of_service(&self) -> Option<String> {
         let (fault, why) = self.fault()?;
         use DiskFault::{Merging, Restored, Unconfirmed};
@@ -222,8 +224,8 @@ impl DiskReplica {
         }
     }
 
-    /// Whether the disk must not return with the same identity, because acknowledged data may be lost. Anything else that
-    /// [`DiskReplica::why_out_of_service`] reports may be fixed by a restart or by other disks.
+    /// Whether the disk may have lost acknowledged data, so that it must never serve again under the same id. Any other fault
+    /// that [`DiskReplica::why_out_of_service`] reports may be fixed by a restart or by other disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }
@@ -233,8 +235,8 @@ impl DiskReplica {
         self.inner.horizon.granted_up_to()
     }
 
-    /// Builds the claim with which this disk asks to be confirmed as the newest copy of itself. `given_up` is the layout
-    /// version that was passed to [`DiskReplica::give_up`], if the disk has already turned out to be an old copy.
+    /// Builds this disk's request to be confirmed as up to date, and not an outdated copy such as a rolled-back snapshot. If it
+    /// has already been found outdated, `given_up` is the layout version that was passed to [`DiskReplica::give_up`].
     pub(crate) fn claim(&self, given_up: Option<Epoch>) -> DiskClaim {
         DiskClaim {
             disk: self.id(),
@@ -245,10 +247,11 @@ impl DiskReplica {
         }
     }
 
-    /// Durably gives up every vote that this disk may have had in a layout up to `version`, because it is an old copy.
+    /// Durably ends this disk's membership in every partition that it joined up to layout `version`. Call this if the disk is an
+    /// outdated copy, such as a rolled-back snapshot.
     ///
-    /// Also raises the disk's promise horizon past `horizon`, the value that other nodes have seen from the newer copy.
-    /// Otherwise the next start would look like an old copy too.
+    /// Also raises the disk's stored time limit on promises to at least `horizon`, the value that other nodes have seen from the
+    /// newer copy. A lower limit would make the disk look outdated at its next start too.
     pub(crate) async fn give_up(
         &self,
         partitions: u32,
@@ -279,7 +282,7 @@ impl DiskReplica {
         self.inner.members.partition_of_chunk(chunk)
     }
 
-    /// Adds this disk's progress as a new member to `reply`.
+    /// Adds to `reply` which partitions this disk has finished copying, is still copying, or has lost.
     pub(crate) fn sync_status(&self, layout: &Layout, reply: &mut SyncStatusReply) {
         let members = &self.inner.members;
         let engine = &self.inner.engine;
@@ -297,7 +300,8 @@ impl DiskReplica {
         self.inner.members.adoptions()
     }
 
-    /// For how long this disk refuses new ballots after a restart, in milliseconds.
+    /// Returns how many more milliseconds this disk will refuse new writes after its restart. It has forgotten its promises, so
+    /// it refuses every ballot that it could have promised before.
     pub(crate) fn horizon_wait_ms(&self) -> u64 {
         let now_ms = self.inner.environment.now_ms();
         self.inner.horizon.wait_ms(now_ms, self.inner.max_skew_ms)
@@ -319,10 +323,10 @@ impl DiskReplica {
         self.inner.engine.is_full()
     }
 
-    /// Runs one bounded piece of compaction.
+    /// Runs one step of compaction, whose work is limited by `max_bytes`.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        /// A backup pins the disk's files, which takes spare space. Backups recur, so for this long after a pin, the disk keeps
-        /// freeing space for the next one.
+        /// For how long after a backup the disk keeps freeing space for the next one (35 days). A backup needs spare space,
+        /// because it pins the disk's files so that they cannot be deleted.
         const NEXT_PIN_WITHIN_MS: u64 = 35 * 86_400_000;
         let now_ms = self.inner.environment.now_ms();
         let pin = self.engine().check_pin(now_ms).await?;
@@ -331,7 +335,8 @@ impl DiskReplica {
         }
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
-            // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.
+            // Queue damaged chunks for repair. Damaged rows are left to the next scrub, because they cannot simply be fetched
+            // from another replica.
             if let CorruptContent::Chunk { id, .. } = rot.held {
                 self.note_rotten_chunk(id);
             }
@@ -356,7 +361,8 @@ impl DiskReplica {
             garbage_bytes: stats.garbage_bytes,
             free_bytes: stats.free_bytes,
             total_bytes: stats.total_bytes,
-            // An unavailable disk fetches nothing. Its count would outlast the rebuild of its data on other disks.
+            // Report no missing chunks for an unavailable disk. It cannot fetch them, so they would be reported even after its
+            // data had been rebuilt on other disks.
             missing_chunks: match self.inner.engine.unavailable() {
                 None => self.inner.missing.count() + self.rebuilds().len() as u64,
                 Some(_) => 0,
@@ -452,8 +458,8 @@ impl DiskReplica {
         })
     }
 
-    /// Stores the bucket generation that a request carries, if it is newer than this disk's. Call this before answering the
-    /// request.
+    /// Stores `shown`, the bucket's generation (settings version) in a request, if it is newer than this disk's. Call this before
+    /// answering the request.
     async fn adopt_generation(&self, bucket: BucketId, shown: Generation) -> Result<(), NodeError> {
         self.inner
             .generations
@@ -474,8 +480,8 @@ pub(crate) fn node_error(error: EngineError) -> NodeError {
     NodeError::new(code, error.to_string())
 }
 
-/// Builds the refusal for a request that names the wrong epoch of its partition. The refusal concerns no single key, so it
-/// carries no ballot to exceed.
+/// Builds the refusal for a request that names the wrong epoch (membership version) of its partition. `past`, the ballot that a
+/// retry would have to exceed, is zero because the refusal is not about any one key.
 fn stale_epoch(guard: &Guard) -> Refusal {
     Refusal {
         reason: Reason::Epoch,
@@ -488,7 +494,7 @@ fn stale_epoch(guard: &Guard) -> Refusal {
     }
 }
 
-/// Checks that the epoch in a request is the replica's.
+/// Refuses a request unless its `epoch` is the partition's current epoch (membership version) on this disk.
 fn check_epoch(guard: &Guard, epoch: Epoch) -> Result<(), Refusal> {
     if guard.epoch == epoch {
         Ok(())

@@ -1,13 +1,13 @@
-//! The durable rows of an upload's parts on one disk.
+//! Lists the parts of a multipart upload that are durably stored on one disk.
 
 use super::{DiskReplica, node_error};
 use ringfort_ring::register::acceptor::{self, Slot};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 
-/// The maximum number of rows in one answer.
+/// The maximum number of rows in one reply.
 const ROWS_MAX: usize = 1_000;
-/// The maximum bytes of states in one answer: it must fit in a frame.
+/// The maximum total size of the rows in one reply, which must fit in a network frame.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 impl DiskReplica {

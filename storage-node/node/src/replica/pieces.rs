@@ -14,7 +14,8 @@ use ringfort_wire::message::{FindPiecesReply, FindPiecesRequest};
 use tokio::time::Instant;
 
 impl DiskReplica {
-    /// Describes the durable pieces of a chunk.
+    /// Reports which fragments and whole copies of a chunk this disk has durably stored. Omits those that are known to be
+    /// damaged.
     pub(crate) async fn find_pieces(
         &self,
         request: FindPiecesRequest,
@@ -62,21 +63,22 @@ impl DiskReplica {
         self.inner.members.slot_in(partition)
     }
 
-    /// Whether the piece of a chunk that belongs on this disk is missing or damaged.
+    /// Whether this disk should hold a fragment or copy of `chunk`, but it is missing or damaged.
     pub(crate) fn lacks_piece(&self, slot: PoolSlot, chunk: PieceId) -> bool {
         own_piece(slot, chunk).is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
     }
 
-    /// Whether this disk holds its own piece of a chunk undamaged (if it should have one), and no other piece. Returns `false`
-    /// if the lookup fails.
+    /// Whether this disk holds exactly what it should of an erasure-coded chunk: its own fragment or copy (if it is assigned
+    /// one), undamaged, and nothing else. Returns `false` if the lookup fails.
     pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
         let own = own_piece(slot, chunk);
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
     }
 
-    /// Deletes the pieces of a chunk that do not belong on this disk, and returns how many. The caller must have checked in
-    /// `epoch` that every member holds its own piece.
+    /// Deletes a chunk's extra pieces (fragments or whole copies that do not belong on this disk), and returns how many. The
+    /// caller must have checked that every member holds its own piece. `epoch` is the partition's membership version at that
+    /// check.
     pub(crate) async fn trim(
         &self,
         own: Replica,
@@ -87,7 +89,8 @@ impl DiskReplica {
         let mut surplus = self.engine().pieces_of(ChunkId(chunk.to_bytes()))?;
         surplus.retain(|id| PieceId::parse(id.0).is_some_and(|id| !slot.is_home_of(id)));
         let commits: Vec<_> = {
-            // Delete only if the epoch is unchanged. In a later epoch, one of these pieces may belong on this disk.
+            // Delete only if the partition's members have not changed since the caller's check. Otherwise one of these pieces may
+            // now belong on this disk.
             let memberships = self.inner.members.memberships();
             if memberships.epoch_of(own, slot.partition) != Ok(epoch) {
                 return Ok(0);
@@ -101,7 +104,8 @@ impl DiskReplica {
         Ok(surplus.len() as u64)
     }
 
-    /// Tells the scrub that nothing can replace the damaged pieces of a chunk.
+    /// Marks this disk's damaged fragments and copies of a chunk as irreplaceable, so that a scrub does not wait for their
+    /// repair.
     pub(crate) fn give_up_on(&self, chunk: PieceId) {
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         for id in held.into_iter().flatten().filter(|id| self.is_damaged(*id)) {
@@ -109,7 +113,8 @@ impl DiskReplica {
         }
     }
 
-    /// The owner of a chunk, from a piece on this disk whose data may be damaged.
+    /// Returns the write or upload that stored a chunk. It is read from the metadata of any fragment or copy on this disk, which
+    /// works even if the data itself is damaged.
     pub(crate) async fn owner_of_damaged(&self, chunk: PieceId) -> Option<ChunkOwner> {
         for id in self.engine().pieces_of(ChunkId(chunk.to_bytes())).ok()? {
             if let Ok(Some(facts)) = self.engine().chunk_facts(id).await {
@@ -134,7 +139,8 @@ impl DiskReplica {
         PieceId::parse(id.0).is_some_and(|id| self.rebuilds().is_damaged(id))
     }
 
-    /// Notes that an intact chunk or piece has been written.
+    /// Tells the repair queues that an intact chunk or fragment has been stored, so that they stop treating it as missing or
+    /// damaged.
     pub(super) fn note_stored(&self, id: ChunkId) {
         self.inner.missing.found(id);
         if let Some(id) = PieceId::parse(id.0) {

@@ -1,4 +1,4 @@
-//! Decides which piece of each chunk belongs on one member of an erasure-coded partition. No I/O.
+//! Decides which piece (fragment or whole copy) of each chunk belongs on one member of an erasure-coded partition. No I/O.
 
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
@@ -27,8 +27,8 @@ impl PoolSlot {
         })
     }
 
-    /// Returns the piece of a chunk that belongs in this slot. A small chunk is stored whole in only some slots, and gives
-    /// `None` in the others.
+    /// Returns the piece of a chunk that this member should store, which is normally the fragment with its index. A small chunk
+    /// is instead stored whole on only some of the members, and the others get `None`.
     pub(crate) fn piece_of(self, chunk: PieceId) -> Option<Piece> {
         match chunk.piece() {
             Piece::Fragment(_) | Piece::Whole => Some(Piece::Fragment(self.index)),
@@ -51,8 +51,9 @@ impl PoolSlot {
             .sum()
     }
 
-    /// Compares the checksums of two members, allowing for the fact that they store different pieces. A leaf of the result is
-    /// zero if both hold their own pieces of the same chunks, and this member holds nothing else.
+    /// Compares the checksums of two members, allowing for the fact that they store different fragments. The result has a value
+    /// for each leaf (subdivision of the partition). It is zero if both members hold their share of the same chunks, and this
+    /// member holds nothing extra.
     pub(crate) fn difference(self, mine: &Leaves, other: Self, theirs: &Leaves) -> Leaves {
         let mut difference = Leaves::default();
         for (leaf, (mine, theirs)) in mine.sums().iter().zip(theirs.sums()).enumerate() {
@@ -92,8 +93,8 @@ mod tests {
         }
     }
 
-    /// Applies `change` to the pieces in slot `changed` of a healthy partition. Returns whether any member then sees a
-    /// difference from the next one.
+    /// Starts from a healthy partition, and applies `change` to what the member at index `changed` holds. Returns whether
+    /// comparing each member's checksums with the next member's reveals the change.
     fn is_noticed(changed: u8, change: impl Fn(&mut Vec<PieceId>)) -> bool {
         let sums = |slot: PoolSlot| {
             let chunks = (0..80).map(|n| {

@@ -1,5 +1,5 @@
-//! The queue of erasure-coded chunks for which a disk has to rebuild its piece or delete (trim) surplus pieces. It is only in
-//! memory, because sweeps and scrubs find these chunks again.
+//! The queue of erasure-coded chunks for which a disk has to rebuild its piece (a fragment or whole copy), or delete (trim)
+//! pieces that do not belong on it. It is only in memory, because sweeps and scrubs find these chunks again.
 //!
 //! Each chunk is first ranked, by asking the members which pieces they hold. Chunks with the least redundancy are then rebuilt
 //! first.
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 /// The maximum number of queued chunks, which take about 20 MB.
 const QUEUED_MAX: usize = 100_000;
-/// The maximum number of incomplete chunks of failed writes to remember. A crash leaves a few for each write in progress.
+/// The maximum size of `RebuildQueue::abandoned`, the set of incomplete chunks that failed writes have left behind. A crash
+/// leaves a few for each write in progress.
 const ABANDONED_MAX: usize = 10_000;
 
 /// How far a queued chunk has got. This is also the queue's sort key, so the order of the variants matters.
@@ -21,7 +22,8 @@ enum Stage {
     Unranked {
         due: Instant,
     },
-    /// The chunk is ready to be rebuilt, and can survive the loss of this many more members. The most urgent chunks sort last.
+    /// The chunk is ready to be rebuilt. The number says how many more members can fail while it stays readable. It is reversed,
+    /// so that the most urgent chunks sort last.
     Ranked(std::cmp::Reverse<usize>),
 }
 
@@ -34,7 +36,7 @@ pub(crate) struct RebuildQueue {
     /// Chunks that have too few fragments and belong to no object. Failed parts of a multipart upload leave such chunks for as
     /// long as the upload stays open. They are still checked, but do not count as missing.
     abandoned: BTreeSet<PieceId>,
-    /// Chunks that are queued only because this disk has surplus pieces of them to delete.
+    /// Chunks that are queued only to delete extra fragments or copies that do not belong on this disk.
     surplus: BTreeSet<PieceId>,
     /// Chunks that an object needs, but that have too few fragments left. They stay queued, because a missing disk may return.
     lost: BTreeSet<PieceId>,
@@ -45,7 +47,8 @@ pub(crate) struct RebuildQueue {
 }
 
 impl RebuildQueue {
-    /// Returns the number of queued chunks whose piece this disk lacks, not counting the remains of failed writes.
+    /// Returns the number of queued chunks for which this disk has something to rebuild. Incomplete chunks that failed writes
+    /// have left behind do not count.
     pub(crate) fn len(&self) -> usize {
         let abandoned = self
             .abandoned
@@ -54,7 +57,7 @@ impl RebuildQueue {
         self.stages.len() - self.surplus.len() - abandoned.count()
     }
 
-    /// Adds the chunk of a piece, unless it is queued already or the queue is full.
+    /// Queues the chunk that `id` is a fragment or copy of, unless it is queued already or the queue is full.
     pub(crate) fn add(&mut self, id: PieceId, due: Instant) {
         self.surplus.remove(&id.chunk());
         if self.stages.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
@@ -63,7 +66,7 @@ impl RebuildQueue {
         }
     }
 
-    /// Queues a chunk of which this disk lacks nothing, but has surplus pieces to delete.
+    /// Queues a chunk only to delete extra fragments or copies that do not belong on this disk. It does not count as missing.
     pub(super) fn add_surplus(&mut self, id: PieceId, due: Instant) {
         self.add(id, due);
         if self.stages.contains_key(&id.chunk()) {

@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::watch;
 
-/// After a promise, how many milliseconds a competing Prepare is delayed so that the first writer's Accept can arrive. That is
-/// about as long as an Accept takes. Without the delay, two writers could abort each other forever.
+/// How long a competing Prepare is delayed after a promise, in milliseconds. This is about the time that the first writer needs
+/// for its Accept. Without the delay, two writers could abort each other forever.
 const HOLD_MS: u64 = 20;
 
 impl DiskReplica {
@@ -38,14 +38,14 @@ impl DiskReplica {
                 .wait_while_closed(request.partition)
                 .await?;
             let found = self.find_row(key).await?;
-            // A disk that is closed for writes must not promise. A write whose fsync failed may reappear after a restart, and
-            // this promise would have reported the key's value without it.
+            // A disk that has stopped accepting writes must not promise either. A promise reports the key's latest value, and
+            // this disk cannot know that: a write whose fsync failed may reappear after a restart.
             self.inner.engine.check_writes().map_err(node_error)?;
 
             let now_ms = self.inner.environment.now_ms();
             let wait = {
                 let mut shard = self.inner.slots.lock(key);
-                // Hold this lock until the promise is given, so that the epoch cannot end in between.
+                // Hold this lock until the promise is given, so that the partition's members cannot change in between.
                 let memberships = self.inner.members.memberships();
                 let guard =
                     self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
@@ -59,7 +59,8 @@ impl DiskReplica {
                 }
 
                 let wait = if let Some(fate) = shard.pending(key) {
-                    // An Accept is being written. The reply must not omit its value, but may report it only once it is durable.
+                    // A new value for this key is being written, so wait for the outcome. The reply must include that value, but
+                    // may do so only once it is durable.
                     Wait::Fate(fate)
                 } else if let Some((changed, left_ms)) = may_hold
                     .then(|| shard.awaited(key, durable, now_ms, HOLD_MS))
@@ -112,7 +113,8 @@ impl DiskReplica {
         }
     }
 
-    /// Lets the next Prepare proceed, because this ballot's round has ended without an Accept. The promise stays.
+    /// Notes that the writer with `ballot` will send no Accept, so that competing Prepares for the key need not wait for one. The
+    /// promise to refuse lower ballots stays in force.
     pub(crate) fn withdraw(&self, key: &RowKey, ballot: Ballot) {
         self.inner.slots.lock(key).withdraw(key, ballot);
     }
@@ -131,7 +133,8 @@ impl DiskReplica {
             ..
         } = &request;
         self.adopt_generation(key.bucket, claim.generation).await?;
-        // A full disk refuses only new writes that need space. Repairs have no `born` time, and always proceed.
+        // A full disk refuses only new writes that need space. Repairs always proceed. They are recognised by having no `born`
+        // time, which is when a new write began.
         if claim.born.is_some()
             && AcceptRequest::takes_room(key, state.len(), body.len())
             && self.inner.engine.is_full()
@@ -151,7 +154,7 @@ impl DiskReplica {
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 AdmissionOutcome::Answered(reply) => return Ok(reply),
                 AdmissionOutcome::Submitted(commit) => {
-                    // An inline body is the whole body, so there are no chunks to look for.
+                    // Look for missing chunks only if `body` is empty. An object whose data is sent inline has no chunks.
                     let deciding = self.clone().decide(request, body.is_empty(), commit, room);
                     // Runs to completion even if the caller goes away.
                     let deciding = Unstoppable::new(Box::pin(deciding));
@@ -186,7 +189,7 @@ impl DiskReplica {
     ) -> Result<AdmissionOutcome, NodeError> {
         let AcceptRequest { key, claim, .. } = request;
         let mut shard = self.inner.slots.lock(key);
-        // Hold this lock until the record is queued in the log, so that the epoch cannot end in between.
+        // Hold this lock until the record is queued in the log, so that the partition's members cannot change in between.
         let memberships = self.inner.members.memberships();
         let mut guard = self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
 
@@ -196,7 +199,8 @@ impl DiskReplica {
         let durable = row.map_or(Ballot::ZERO, |row| row.ballot);
         let slot = shard.slot(key, durable);
 
-        // Hold this lock until the record is queued in the log, so that the bucket's generation cannot rise in between.
+        // Hold this lock until the record is queued in the log, so that the bucket's generation (settings version) cannot rise in
+        // between.
         let admission = self.inner.generations.admission();
         guard.generation = admission.held(&self.inner.engine, key.bucket);
         let accepting = match acceptor::accept(&slot, &guard, claim) {
@@ -209,10 +213,11 @@ impl DiskReplica {
                 return Ok(AdmissionOutcome::Answered(AcceptReply::Accepted));
             }
             (Accepting::AlreadyQueued, Some(fate)) => return Ok(AdmissionOutcome::OnItsWay(fate)),
-            // Impossible, because both values were read under the same lock. Fail rather than guess.
+            // A queued Accept is always marked as pending, and both were read under the same lock. So this cannot happen. Fail
+            // rather than guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
-            // Write one Accept per key at a time. If a later one failed first, the next Prepare would not wait for the earlier
-            // one.
+            // Write only one Accept per key at a time. With two, the later could fail first and clear the key's pending mark. The
+            // next Prepare would then miss the earlier one, which is still being written.
             (Accepting::Append, Some(earlier)) => return Ok(AdmissionOutcome::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
@@ -275,9 +280,11 @@ impl DiskReplica {
         done
     }
 
-    /// Raises the disk's recorded horizon after an Accept, because an old copy of this disk is recognised by its lower horizon.
-    /// A promise would raise it too, but some Accepts, such as repairs, come without one. Runs in the background; one write per
+    /// Raises the disk's horizon (its stored time limit on promises) after an Accept. Runs in the background, and one write per
     /// second covers all Accepts.
+    ///
+    /// A rolled-back snapshot of this disk is recognised by its lower horizon, so the horizon must rise as data is written.
+    /// Promises usually raise it, but some Accepts, such as repairs, come without one.
     async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.raise_after_accept(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
@@ -335,8 +342,8 @@ impl DiskReplica {
                     return Ok((reply, body));
                 }
                 Err(error @ EngineError::Corrupt { .. }) => {
-                    // Only the body is damaged, so the row still counts towards a majority. The caller notices the missing
-                    // body, because the state records its length.
+                    // Only the inline body is damaged, so reply with the row alone, which still counts towards the reader's
+                    // majority. The row's state records the body's length, so the reader notices that the body is missing.
                     tracing::error!(%error, "an inline body is damaged; reading it from another replica");
                     let reply = ReadReply::Row {
                         accepted: row.ballot,
@@ -350,14 +357,15 @@ impl DiskReplica {
         Err(unavailable())
     }
 
-    /// Looks up a register's row. Call it before taking a lock, because it may wait for the disk.
+    /// Looks up a key's row. This may wait for the disk, so call it before taking a lock. The result may be stale by the time the
+    /// lock is held, so pass it to `row_now` then.
     async fn find_row(&self, key: &RowKey) -> Result<FoundRow, NodeError> {
         let found = self.engine().look_up(|engine| engine.find_row(key));
         found.await.map_err(node_error)
     }
 
-    /// Brings an earlier lookup up to date from memory, without waiting for the disk. Returns `Some(None)` if the key has no
-    /// row, and `None` if the lookup must be repeated.
+    /// Returns a key's current row, given an earlier lookup that may be stale. Uses only memory, so it can be called under a
+    /// lock. Returns `Some(None)` if the key has no row, and `None` if the lookup is too old and must be repeated.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
             RowLookup::Is(row) => Some(row),
@@ -370,7 +378,7 @@ impl DiskReplica {
     }
 }
 
-/// The outcome of admitting an Accept.
+/// What happens to an Accept request after it has been checked.
 enum AdmissionOutcome {
     Answered(AcceptReply),
     /// The Accept's record is queued in the log. The caller must pass the commit to [`DiskReplica::decide`], which unblocks the
@@ -386,13 +394,15 @@ enum AdmissionOutcome {
 
 enum Wait {
     Fate(watch::Receiver<AcceptOutcome>),
-    /// Wait for a competing writer to finish, for at most this many milliseconds.
+    /// Wait for a competing writer to finish. The number is the longest time to wait, in milliseconds.
     Rival(OwnedNotified, u64),
     Horizon,
 }
 
-/// Returns the time before which a value must not be accepted, because it relies on an object lock having expired. Returns 0 if
-/// there is no such time. The format of feature level 0 cannot carry one, so such states are not decoded.
+/// Returns the earliest time at which the value `state` may be accepted, or 0 if there is no such limit. A value has one if it is
+/// valid only after an object lock has expired.
+///
+/// The oldest format (feature level 0) cannot hold such a time, so states in that format are not decoded.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {
     let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level::FIRST);
     let state = may_name.then(|| KeyState::decode(state).ok()).flatten();

@@ -1,5 +1,5 @@
-//! Maintains the two files that a disk needs to be restored from a backup (docs/internals/design/restores.md): its copy of the
-//! layout, and the restore mark, which says that the disk is a restored copy.
+//! Maintains two files that are needed when a disk is restored from a backup (docs/internals/design/restores.md). One holds the
+//! cluster's layout. The other, the restore mark, says that the disk has been restored.
 
 use super::DiskReplica;
 use ringfort_control::disk_layout;
@@ -13,8 +13,8 @@ use ringfort_wire::message::{RestoreMark, SurveyCopyReply};
 use std::path::Path;
 
 impl DiskReplica {
-    /// Applies a layout, and saves a copy of it on the disk. If the disk joins a partition, the copy is saved first, so that a
-    /// backup never has data of a partition that its layout lacks.
+    /// Applies a layout, and saves it in a file on the disk. If the layout adds the disk to a partition, the file is saved first.
+    /// Otherwise a backup could contain data of that partition, with a layout that does not list the disk as a member.
     pub(super) async fn adopt_and_store(&self, layout: &Layout) -> Result<(), EngineError> {
         if self.start().mark.lock().is_pending {
             self.change_mark(|mark| mark.is_pending = false).await?;
@@ -39,7 +39,8 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Applies `change` to the disk's restore mark, first in its file and then in memory.
+    /// Applies `change` to the disk's restore mark (what it remembers of its last restore from a backup), first in its file and
+    /// then in memory.
     pub(crate) async fn change_mark(
         &self,
         change: impl FnOnce(&mut RestoreMark),
@@ -77,8 +78,8 @@ impl DiskReplica {
         }
     }
 
-    /// Returns, in order, the partitions whose restored backups this disk has yet to merge, each with the disk's identity
-    /// there.
+    /// Returns the partitions in which this disk has yet to merge the data of other restored disks, in order. Each comes with the
+    /// disk's identity as a member.
     pub(crate) fn unmerged(&self) -> Vec<(PartitionId, Replica)> {
         Vec::from_iter(self.inner.members.unmerged.read().clone())
     }

@@ -1,4 +1,4 @@
-//! The state of a register that is not on disk: promises, and Accepts that are being written.
+//! Holds each key's in-memory Paxos state: the ballot that was promised, and any Accept that is still being written.
 //!
 //! Old promises are evicted to bound memory. The highest evicted ballot then counts as promised for every key without an entry.
 //! So eviction can only raise a promise, which at worst makes a writer retry.
@@ -18,7 +18,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 
 const SHARDS: usize = 64;
-/// The number of entries in a shard above which the older half is evicted.
+/// When a shard has more entries than this, the older half is evicted.
 const ENTRIES_MAX: usize = 512;
 
 /// The result of a pending Accept; `None` while it is still being written.
@@ -41,7 +41,8 @@ struct Entry {
     /// it.
     withdrawn: Ballot,
     pending: Option<PendingAccept>,
-    /// Notified when an Accept arrives, is decided or will not come. Created by the first waiter; usually there is none.
+    /// Wakes competing writers when an Accept for this key arrives, has been written or has failed, or when its writer says that
+    /// none will come. It is created only when a writer has to wait, which is rare.
     changed: OnceCell<Arc<Notify>>,
 }
 
@@ -153,7 +154,8 @@ impl Shard {
             fate: OnceCell::new(),
         });
         entry.tell_changed();
-        // Evict only after setting `pending`, which protects the entry. Otherwise the next Prepare could miss this Accept.
+        // Evict only after setting `pending`, because pending entries are never evicted. If this entry were, the next Prepare
+        // could miss this Accept.
         self.evict_old_promises();
     }
 
@@ -187,7 +189,8 @@ impl Shard {
         }
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
-        // Drop the entry if it adds nothing: a stored row already acts as a promise of its own ballot.
+        // Drop the entry if its promise would hold without it. A key without an entry counts as having promised the ballot of its
+        // stored row, or `forgotten` if that is higher.
         let promised = entry.promised;
         let highest = promised.max(entry.withdrawn);
         if entry.pending.is_none() && highest <= durable.max(self.forgotten) {
@@ -273,7 +276,8 @@ mod tests {
         for n in 1..=512 {
             shard.promise(&key(n), ballot(1_000), 1_000);
         }
-        // The wall clock has stepped back: this entry looks older than all others.
+        // Add an entry with an earlier time, as if the clock had been set back. It looks the oldest, but must not be evicted
+        // while it is pending.
         shard.accepting(&key(0), ballot(1_001), 1);
         assert!(shard.pending(&key(0)).is_some());
         assert_eq!(shard.slot(&key(0), Ballot::ZERO).accepted, ballot(1_001));

@@ -1,12 +1,13 @@
-//! Each start of a disk is first recorded on the disk, and the disk may vote only once the control set has confirmed it
+//! Detects an *old copy* of a disk, such as a rolled-back snapshot or a clone that was started twice
 //! (docs/internals/design/disks.md).
 //!
-//! This exposes an old copy of a disk (a rolled-back snapshot, a clone started twice): it does not know the start that the control
-//! set confirmed last. What is recorded, and when:
-//! 1. before the control set is asked: the id of this start, along with those of earlier unconfirmed starts;
-//! 2. after confirmation and before the disk votes: that id alone.
+//! Each start of a disk gets a random id. The disk may vote only once the control set (the nodes that decide the layout) has
+//! confirmed that start. An old copy is exposed because it does not know the id that was confirmed last. The disk writes its ids
+//! at two points:
+//! 1. Before it asks the control set, it adds this start's id to the list of unconfirmed starts.
+//! 2. After confirmation, and before it votes, it replaces all stored ids with this one.
 //!
-//! A crash between the two leaves the id among the unfinished ones, so the next start includes it and is confirmed.
+//! After a crash between the two, the id is still in the list. So the next start knows it, and is confirmed.
 
 use super::live_copy::{is_live_copy, note_running};
 use parking_lot::Mutex;
@@ -23,7 +24,8 @@ const FORMAT_VERSION: u8 = 1;
 /// How many unconfirmed starts are remembered.
 const UNFINISHED_MAX: usize = 1_024;
 
-/// One start-up of a disk: its id, and whether the cluster has confirmed that the disk is not an old copy of itself.
+/// One start-up of a disk: its id, and whether the cluster has confirmed that the disk is not an outdated copy, such as a
+/// rolled-back snapshot.
 #[derive(Debug)]
 pub(crate) struct Start {
     path: PathBuf,
@@ -31,20 +33,20 @@ pub(crate) struct Start {
     /// The ids of earlier starts that were recorded on the disk.
     known: Vec<BootId>,
     standing: Mutex<StartStanding>,
-    /// The era and version of the layout that confirmed this start. Older layouts still name an earlier start, which is no
-    /// conflict.
+    /// Identifies the layout that confirmed this start, by its era (which forced recoveries raise) and version. Older layouts
+    /// naturally list an earlier start for this disk, so they do not indicate that a clone is running.
     confirmed_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
     was_live_copy: bool,
     pub(crate) mark: Mutex<RestoreMark>,
-    /// Whether this is the first start of a restored copy.
+    /// Whether this is the disk's first start since it was restored from a backup.
     pub(crate) was_restored: bool,
 }
 
-/// The status of a start.
+/// Whether the cluster has allowed a disk to serve since it started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StartStanding {
-    /// The control set has not yet confirmed that this is the disk's newest copy.
+    /// The cluster has not yet confirmed that the disk is up to date, and not an outdated copy such as a rolled-back snapshot.
     Asking,
     /// The start is confirmed, so the disk may vote.
     Confirmed,
@@ -63,7 +65,7 @@ ringfort_pins::pin!("file-boot", types: [BootRecord]);
 
 impl Start {
     /// Durably records a new start in the disk's folder. Blocks. If the record of earlier starts is damaged, the disk's history
-    /// is unknown, and the cluster will treat the disk as an old copy.
+    /// is unknown, and the cluster will treat the disk as an outdated copy, like a rolled-back snapshot.
     ///
     /// # Errors
     /// If the file cannot be read or written.
@@ -136,7 +138,8 @@ impl Start {
         place < *self.confirmed_at.lock() || named.is_none_or(|named| named == self.own)
     }
 
-    /// Records that the control set confirmed this start in the layout at `place`. Blocks; the disk may vote once it returns.
+    /// Records that the cluster has confirmed this start, in the layout whose era and version are `place`. Blocks; the disk may
+    /// vote once it returns.
     ///
     /// # Errors
     /// If the file cannot be written; the disk may not vote then.
@@ -152,14 +155,14 @@ impl Start {
         Ok(())
     }
 
-    /// Whether the disk's files were copied while it was running. Restoring the copy properly, or refilling it from other
-    /// disks, clears this.
+    /// Whether this disk was made by copying the files of a running disk. This becomes false once it has been restored properly,
+    /// or reset to be refilled from other disks.
     pub(crate) fn is_live_copy(&self) -> bool {
         self.was_live_copy && !self.was_old_copy()
     }
 
-    /// Records in the disk's folder whether the disk is running. Blocks. Does nothing for a copy of a running disk, so that the
-    /// next start finds the same evidence of the copying.
+    /// Records in the disk's folder whether the disk is running. Blocks. Does nothing if the folder was copied from a running
+    /// disk, because that would erase the evidence, which the next start must find too.
     pub(crate) fn note_running(&self, is_running: bool) {
         if let Some(folder) = self.folder().filter(|_| !self.is_live_copy()) {
             note_running(folder, is_running);
@@ -171,12 +174,12 @@ impl Start {
         *self.standing.lock() = StartStanding::Refused(fault, why);
     }
 
-    /// Notes that the disk was an old copy of itself when it started.
+    /// Notes that the disk turned out at this start to be an outdated copy, such as a rolled-back snapshot.
     pub(crate) fn note_old_copy(&self) {
         self.was_old_copy.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the disk was an old copy when it started.
+    /// Whether the disk turned out at this start to be an outdated copy, such as a rolled-back snapshot.
     pub(crate) fn was_old_copy(&self) -> bool {
         self.was_old_copy.load(Ordering::Relaxed)
     }
@@ -189,8 +192,9 @@ impl Start {
 
 /// Makes room in the list of unconfirmed starts by dropping entries from its middle.
 ///
-/// The cluster may have confirmed one of them without the disk getting the answer, and the latest such start must stay. It is
-/// among the first if the cluster has been unreachable since, or among the last if the cluster is back.
+/// The cluster may have confirmed a start whose reply was lost, and the disk must still know the last one confirmed. The list
+/// grows long while the cluster is unreachable. So that start is near the beginning (before the outage) or near the end (after
+/// it).
 fn thin(unfinished: &mut Vec<BootId>) {
     if let Some(surplus) = (unfinished.len() + 1).checked_sub(UNFINISHED_MAX) {
         let from = (unfinished.len() - surplus) / 2;
@@ -264,7 +268,7 @@ mod tests {
         let mut bytes = std::fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        // The second copy of the file still records the first start.
+        // The file is stored twice and only one copy is damaged, so the first start is still known.
         let second = Start::note(folder.path(), boot(2)).unwrap();
         assert_eq!(second.known(), [boot(1)]);
         std::fs::write(&path, &bytes).unwrap();

@@ -1,4 +1,5 @@
-//! Takes, shows or releases a backup pin on all of the node's disks at once. A pin keeps a disk's files while they are copied.
+//! Handles requests to create, show or remove a backup pin, on all of the node's disks at once. A pin keeps a disk's files from
+//! being deleted while a backup copies them.
 
 use crate::node::{Node, make_room};
 use futures_util::future::join_all;

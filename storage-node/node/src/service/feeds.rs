@@ -1,4 +1,4 @@
-//! Answers a survey of all change feeds for each of the node's disks.
+//! Tells a gateway what each of the node's disks has for change feeds: unpublished events, and event logs that have changed.
 
 use crate::node::Node;
 use futures_util::future::join_all;
@@ -9,14 +9,14 @@ pub(super) async fn survey(node: &Node, request: &SurveyFeedsRequest) -> SurveyF
     let layout = layout
         .as_deref()
         .filter(|it| it.version == request.layout_version);
-    // Skip unconfirmed disks, which may be old copies with outdated data.
+    // Skip disks whose start the cluster has not confirmed. They may be rolled-back snapshots with outdated data.
     let disks = node.disks_open().into_iter().filter(|it| it.is_confirmed());
     let surveys = disks.map(|disk| {
         let seen = request.marks.iter().find(|(of, _)| *of == disk.id());
         disk.survey_feeds(layout, seen.map(|(_, mark)| *mark))
     });
     let surveys: Vec<_> = surveys.collect();
-    // A disk that fails is left out, like a node that does not answer.
+    // Omit disks that failed. To the caller, that is the same as if their node had not answered.
     SurveyFeedsReply {
         disks: join_all(surveys).await.into_iter().flatten().collect(),
     }

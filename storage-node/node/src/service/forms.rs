@@ -1,4 +1,5 @@
-//! Which stored formats a node accepts: those that every process can read, according to its layout's feature level.
+//! Refuses to store data in a format that some process in the cluster might not understand. The layout's feature level says which
+//! formats all of them can read.
 
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::{self, Level};
@@ -20,7 +21,8 @@ pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeErr
     }
 }
 
-/// Whether the cluster's feature level allows chunks to be stored as links. Earlier releases cannot open a disk that has one.
+/// Whether the cluster's feature level allows links, which are chunks that share another chunk's bytes. Earlier releases cannot
+/// open a disk that contains a link.
 pub(super) fn admits_links(layout: Option<&Layout>) -> bool {
     layout.is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
 }

@@ -1,4 +1,5 @@
-//! What a node reports about itself, the cluster, and on-demand comparisons.
+//! Handles requests for the health of the node and the cluster, and an operator's requests to start or inspect a comparison of
+//! replicas.
 
 use crate::node::Node;
 use crate::replica::DiskReplica;
@@ -17,8 +18,8 @@ pub(super) fn node_health(node: &Node) -> NodeHealthReply {
     }
 }
 
-/// Returns the health of each disk that responds. The cluster treats unlisted disks as absent, so the list includes those that
-/// are still opening, for example because they are rebuilding their index.
+/// Returns the health of each disk that responds. Disks that are still opening, for example to rebuild their index, are included
+/// too, because the cluster would otherwise treat them as absent.
 fn responsive_disks(node: &Node) -> Vec<DiskHealth> {
     let opening = node.disks_opening().into_iter().map(|disk| DiskHealth {
         disk,
@@ -55,13 +56,13 @@ pub(super) fn repair_status(node: &Node) -> RepairStatusReply {
 }
 
 impl Node {
-    /// The health measurements of its open disks.
+    /// Returns the health measurements of the node's open disks.
     #[must_use]
     pub fn disk_healths(&self) -> Vec<DiskHealth> {
         self.disks_open().into_iter().map(disk_health).collect()
     }
 
-    /// The group commits of each open disk since the node started.
+    /// Returns how many group commits (batches of writes) each open disk has made since the node started.
     #[must_use]
     pub fn commits(&self) -> Vec<(DiskId, u64)> {
         let disks = self.disks_open().into_iter();

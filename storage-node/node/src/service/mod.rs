@@ -41,8 +41,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The reply to a background request is delayed if that work has exceeded its share of disk time. The delay ends at the latest
-/// this long after the request arrived, which is well within any deadline.
+/// The longest time for which the reply to a background request is held back, counted from the request's arrival. Replies are
+/// held back while background work exceeds its share of disk time. This limit is well within any caller's timeout.
 const HELD_BACK_MAX: Duration = Duration::from_secs(2);
 
 type Answer = Result<(Response, Payload), NodeError>;
@@ -78,7 +78,8 @@ impl Service for Node {
         let latest = Instant::now() + HELD_BACK_MAX;
         Box::pin(Account::scope(share, percent_of(share, by), async move {
             let answer = work.await;
-            // Delay the reply until the disk time that it used is paid off. After a timeout, the rest delays the next request.
+            // Hold the reply back until background work is within its share of disk time again. If the wait times out, the
+            // remaining excess delays the next request.
             let _ = timeout_at(latest, next_turn()).await;
             answer
         }))
@@ -104,8 +105,8 @@ fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
 
 async fn read(node: Node, request: ReadRequest) -> Answer {
     let disk = node.disk(request.to.disk)?;
-    // Only clients' reads keep a disk from spinning down. Idle jobs and health reports read system rows all the time, but from
-    // memory.
+    // Count only clients' reads as use, which keeps the disk from spinning down. Background jobs and health reports read system
+    // rows all the time, but those come from memory.
     if request.wants_body && !request.key.bucket.may_use_reserve() {
         disk.engine().note_use();
     }
@@ -113,7 +114,8 @@ async fn read(node: Node, request: ReadRequest) -> Answer {
     Ok((Response::Read(reply), body))
 }
 
-/// Passes a request to its handler. The handlers whose reply has a payload build the whole answer themselves.
+/// Passes a request to its handler, and returns the response with its payload. Most responses have no payload. The arms whose
+/// responses do have one return early.
 async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> Answer {
     let disk = |to: Replica| node.disk(to.disk);
     let response = match request {
@@ -301,19 +303,21 @@ fn sync_status(node: &Node) -> SyncStatusReply {
         for disk in node.disks_open() {
             let why = disk.why_out_of_service();
             let is_closed = why.is_some();
-            // The cluster permanently removes a disk that is reported as closed. So omit a disk that may still recover, after a
-            // restart or with the help of other disks.
+            // The cluster permanently removes any disk that is listed in `reply.closed`. So leave out a faulty disk that may
+            // still recover, after a restart or with the help of other disks.
             let is_curable = is_closed && (!disk.is_lost() || node.is_arriving(&layout));
             if !is_curable {
                 reply.used.push((disk.id(), disk.status().live_bytes));
                 reply.closed.extend(why.map(|why| (disk.id(), why)));
             }
 
-            // An unconfirmed disk may be an old copy, so its progress and horizon cannot be trusted.
+            // Until the cluster has confirmed a disk's start, the disk may be a rolled-back snapshot, so its stored state must
+            // not be reported.
             if disk.is_confirmed() {
                 disk.sync_status(&layout, &mut reply);
                 if is_closed {
-                    // A move must not complete on the strength of data that was copied to a failed disk.
+                    // This disk has failed, so do not report any partition as copied to it. Otherwise that partition's move could
+                    // complete.
                     reply.synced.retain(|(of, ..)| *of != disk.id());
                 }
                 reply.horizons.push((disk.id(), disk.promised_up_to()));

@@ -1,4 +1,4 @@
-//! How much buckets hold, according to the counts of each of the node's disks.
+//! Reports how much data the requested buckets hold on each of the node's disks.
 
 use crate::node::Node;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -13,7 +13,7 @@ pub(super) fn usage(node: &Node, request: &UsageRequest) -> Result<UsageReply, N
     }
 
     let mut disks = Vec::new();
-    // Skip unconfirmed disks, which may be old copies with outdated data.
+    // Skip disks whose start the cluster has not confirmed. They may be rolled-back snapshots with outdated data.
     for disk in node.disks_open().into_iter().filter(|it| it.is_confirmed()) {
         let engine = disk.engine();
         if engine.unavailable().is_some() {

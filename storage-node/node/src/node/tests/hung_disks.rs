@@ -21,8 +21,8 @@ const SEEDS: u64 = 12;
 const KEYS: u64 = 50;
 const REQUESTS: usize = 200;
 const BUCKET: BucketId = BucketId([3; 16]);
-/// The most threads that a hung disk may block: a pool each for lookups, scans and reads, and one thread each for the writer,
-/// the checkpointer, the horizon and the probe.
+/// The maximum number of threads that a hung disk may block. Lookups, scans and reads get `READS_AT_ONCE` threads each. Four more
+/// write the log, write checkpoints, record the limit on promises (the horizon) and probe the disk.
 const HELD_MAX: usize = 3 * READS_AT_ONCE + 4;
 
 fn key(number: u64) -> RowKey {
@@ -247,8 +247,8 @@ fn a_hung_disk_holds_few_threads_is_reported_and_returns() {
     }
 }
 
-/// A blocking lookup must give up by itself. One task runs the jobs of all disks, and an async timeout cannot fire while that
-/// task is blocked.
+/// A blocking lookup on a hung disk must time out by itself. An async timeout could not fire while the lookup blocks its task,
+/// and that task also runs the jobs of all other disks.
 #[test]
 fn a_task_gives_up_on_a_lookup_that_hangs() {
     let mut run = Run::new(0);

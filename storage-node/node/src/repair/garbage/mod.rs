@@ -1,12 +1,12 @@
-//! Garbage collection (docs/internals/design/garbage.md and bodies.md): tombstones that all replicas hold, parts of finished
-//! uploads, chunks that nothing refers to or ever will, and whatever a removed bucket left behind.
+//! Garbage collection (docs/internals/design/garbage.md and bodies.md). It removes tombstones that all replicas hold, parts of
+//! finished uploads, chunks that nothing refers to or ever will, and whatever a removed bucket left behind.
 //!
 //! A pass over a disk first scans the rows that may be garbage, and then the chunks, in small steps. If there are too many
 //! chunks, the next pass continues the scan.
 //!
-//! A partition's first member drops the tombstones, because all members hold them. Other garbage may be on only one member,
-//! such as a chunk whose deletion it missed. So the members take turns to look for that, one per pass. Every step is safe even
-//! if two members take it at once.
+//! Every replica (member) of a partition holds its tombstones, so only the first member looks for them. Other garbage may be on
+//! only one member, such as a chunk whose deletion it missed. So the members take turns to look for such garbage, one per pass.
+//! Every step is safe even if two members take it at once.
 //!
 //! Collection skips partitions that are moving. Compaction frees the space later.
 
@@ -34,7 +34,8 @@ pub struct GarbagePace {
     pub chunks_every: Duration,
     /// Roughly how many chunks one pass reads; the next pass continues after them.
     pub chunks_at_once: usize,
-    /// How long a tombstone is kept: longer than any message can be in flight, and longer than retries are remembered.
+    /// How long a tombstone is kept. This must be longer than any message can be in flight, and longer than the time for which a
+    /// retried request is recognised as a duplicate.
     pub tombstone_age: Duration,
     /// The age at which an unfinished write is given up: it can no longer commit, and its chunks are deleted. Must exceed the
     /// time of the longest upload of one body.
@@ -69,7 +70,7 @@ impl GarbagePace {
         millis(self.tombstone_age)
     }
 
-    /// The time between two scans of the chunks; shorter if the orphan age is short.
+    /// Returns the interval between two scans of all chunks: `chunks_every`, but at most a twelfth of `orphan_age`.
     pub(crate) fn chunks_rest(&self) -> Duration {
         self.chunks_every.min(self.orphan_age / 12)
     }
@@ -88,7 +89,8 @@ fn millis(span: Duration) -> u64 {
 pub struct GarbageReport {
     /// Rows that were read.
     pub rows_read: u64,
-    /// Tombstones found, including young ones, in partitions of which this disk is the first member.
+    /// The number of tombstones found, including those too recent to drop. Only a partition's first replica counts its
+    /// tombstones.
     pub tombstones: u64,
     /// Tombstones that were dropped from all replicas.
     pub rows_dropped: u64,
@@ -100,7 +102,8 @@ pub struct GarbageReport {
     pub parts_emptied: u64,
     /// Rows that were deleted because their bucket had been removed.
     pub rows_buried: u64,
-    /// Writes and uploads that left chunks behind which nothing refers to. Each disk that finds such chunks counts their owner.
+    /// The number of writes and uploads that have left unreferenced chunks behind. One write is counted by each disk that finds
+    /// its chunks.
     pub orphans: u64,
     /// Unreferenced chunks whose deletion was requested on all replicas.
     pub chunks_deleted: u64,

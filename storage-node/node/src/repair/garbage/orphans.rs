@@ -17,16 +17,18 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For how many owners (writes or uploads) a pass caches its verdict. An owner's chunks are scattered, so it comes up
-/// repeatedly.
+/// The maximum number of writes and uploads for which a pass caches which chunks they still need. The chunks of one write have
+/// scattered ids, so a scan meets the same write repeatedly.
 const JUDGED_MAX: usize = 1_000;
-/// How many chunk ids the cached verdicts may hold in total. One large object has a quarter of a million.
+/// The maximum total number of chunk ids in the cache of needed chunks. One large object can have a quarter of a million chunks.
 const NAMED_MAX: usize = 1_000_000;
 
-/// How long a deletion may take after its grace period. Until then, later passes skip the chunk.
+/// The time allowed for a requested deletion to take effect once its grace period has ended. Until then, later passes skip the
+/// chunk instead of requesting its deletion again.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// How many of a key's versions on this disk are searched for a reference to a chunk, before other disks are asked.
+/// The maximum number of an object's older versions to search on this disk for a reference to a chunk. If none of them refers to
+/// it, other disks are asked.
 const VERSIONS_NEAR: usize = 64;
 
 /// Caches, for each write or upload that this pass has checked, which of its chunks are still needed.
@@ -39,11 +41,13 @@ pub(super) struct OwnerVerdicts {
 
 #[derive(Clone, Debug)]
 enum OwnerVerdict {
-    /// A read showed that these chunks of the owner are in use. It proves nothing about the owner's other chunks.
+    /// A read showed that these chunks are in use. The write or upload may have stored other chunks too, about which nothing is
+    /// known.
     Living(Owned),
-    /// The owner can no longer commit, or its bucket was removed. All its chunks except these can be deleted.
+    /// The write or upload can no longer commit, or its bucket was removed. All chunks that it stored can be deleted, except for
+    /// these.
     Dead(Owned),
-    /// Checking the owner failed, so this pass keeps its chunks.
+    /// The write or upload could not be checked, so this pass keeps its chunks.
     Unknown,
 }
 
@@ -70,7 +74,7 @@ impl OwnerVerdicts {
             self.fates.clear();
             self.named = 0;
         }
-        // An entry that replaces another is counted twice, which only makes the cache clear sooner.
+        // If this replaces an entry, the old entry's ids stay in the count. That only makes the cache clear sooner.
         self.named = self.named.saturating_add(named);
         self.fates.insert(owner.clone(), fate);
     }
@@ -137,7 +141,8 @@ impl Pass<'_> {
         self.delete(dead);
     }
 
-    /// Whether an older version on this disk refers to the chunk. Searches only the likeliest versions.
+    /// Whether an older version of the object, as stored on this disk, refers to the chunk. Searches only the versions most
+    /// likely to do so.
     fn is_of_version(&self, key: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
         let count = VERSIONS_NEAR.min(self.collector.coordinator.scan_page());
         let exists = |row: &KeyState| {
@@ -172,7 +177,8 @@ impl Pass<'_> {
         }
 
         let coordinator = self.collector.coordinator.clone();
-        // Make sure that the suspects' writers can never commit, and then check once more whether one already has.
+        // The remaining chunks look unreferenced, but a slow writer could still commit them. Write the key again in a way that
+        // bars all writes that began before `bound`, and then check whether any had already committed.
         let state = coordinator
             .write_with_bound::<KeyState>(bucket, row, bound)
             .await?;
@@ -209,7 +215,8 @@ impl Pass<'_> {
         Ok(suspects)
     }
 
-    /// Removes the suspects that the key's value or one of its older versions refers to. Returns what each owner refers to.
+    /// Removes from `suspects` the chunks that the key's current value or an older version refers to. Returns, for each write or
+    /// upload that stored a suspect, which of its chunks are in use.
     async fn spare_named(
         &self,
         bucket: BucketRef,
@@ -231,8 +238,8 @@ impl Pass<'_> {
         Ok(named)
     }
 
-    /// Records that all of an owner's chunks except `owned` can be deleted. The report counts the owner only if this is not
-    /// cached yet.
+    /// Records that all chunks of the write or upload `owner` can be deleted, except those in `owned`. Does nothing if that is
+    /// already cached, so that the report does not count the owner twice.
     fn mark_dead(&mut self, owner: &ChunkOwner, owned: Owned) {
         let is_known = matches!(self.judged.fates.get(owner), Some(OwnerVerdict::Dead(_)));
         if !is_known {
@@ -241,8 +248,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns how many pieces of this size make up the whole chunk: the number of data fragments if `id` is a fragment, and
-    /// otherwise 1.
+    /// Returns the factor from the stored size of `id` to the size of its whole chunk. That is the number of data fragments if
+    /// `id` is an erasure-coded fragment, and otherwise 1.
     fn pieces_per_chunk(&self, id: ChunkId) -> u64 {
         let pool = self
             .layout

@@ -32,10 +32,10 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const ROWS_A_STEP: usize = 1_000;
 /// Chunks examined in one step.
 const CHUNKS_A_STEP: usize = 500;
-/// How far other members' clocks may lag behind this node's. It is added to each minimum age, so that all members agree on what
-/// is old.
+/// How far other nodes' clocks may lag behind this node's, in milliseconds. Garbage must be this much older than its minimum age,
+/// so that it is old enough by their clocks too.
 const SKEW_MS: u64 = 1_000;
-/// How many chunks are remembered as being deleted.
+/// The maximum number of requested chunk deletions to remember, so that later passes can skip those chunks.
 const CONDEMNED_MAX: usize = 500_000;
 
 /// The connections and settings that all passes of garbage collection share.
@@ -62,9 +62,11 @@ impl Collector {
 /// State carried from one pass to the next. Safe to lose.
 #[derive(Debug, Default)]
 pub(crate) struct GarbageMemory {
-    /// The number of passes so far. The members of a partition take turns to check its rows, by this count.
+    /// The number of passes so far. A partition's replicas take turns to check its rows, and this number determines when it is
+    /// this disk's turn.
     pub(crate) pass: u64,
-    /// The number of chunk scans so far. The members of a partition take turns to check its chunks, by this count.
+    /// Counts the chunk scans. A partition's replicas take turns to check its chunks, and this number determines when it is this
+    /// disk's turn.
     chunk_pass: u64,
     chunks_begun: Option<Instant>,
     /// Where the next pass resumes the chunk scan, if the last one did not finish it.
@@ -122,7 +124,7 @@ impl GarbageMemory {
 enum Stage {
     /// Scan the rows after this position, or from the start.
     Rows(Option<ScanCursor>),
-    /// Drop the gathered tombstones, then resume the rows from here, if any are left.
+    /// Drop the gathered tombstones, and then resume the row scan at this position. `None` means that the row scan is over.
     Tombstones(Option<ScanCursor>),
     Chunks(Option<ChunkId>),
     Done,
@@ -142,14 +144,15 @@ pub(super) struct Pass<'a> {
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
-    /// The floors to raise at the end of the row scan. A tombstone that is dated in the future starts to age only when its
-    /// partition's floor covers it (see `undated.rs`).
+    /// For each partition, the floor (the ballot up to which writes are refused) to set after the row scan. This is for
+    /// tombstones dated in the future, whose age is counted from when the floor was raised to cover them (see `undated.rs`).
     floors_wanted: BTreeMap<PartitionId, Ballot>,
-    /// Partitions in which this pass can drop nothing: gathering more of their tombstones would crowd out the others.
+    /// Partitions whose tombstones cannot be dropped in this pass, for example because a replica is down. The pass stops
+    /// gathering their tombstones, to leave room for those of other partitions.
     waiting: HashSet<PartitionId>,
     /// The buckets that existed when they were last listed.
     buckets: HashSet<BucketId>,
-    /// Buckets that are removed for good. Not remembered from one pass to the next: a recovery may undo a removal.
+    /// The buckets that were found to be removed. Each pass finds that out anew, because a forced recovery may undo a removal.
     removed: HashSet<BucketId>,
     /// Listing the buckets failed, and is not retried in this pass.
     are_buckets_unknown: bool,
@@ -227,7 +230,7 @@ impl Pass<'_> {
             if !is_for_many_passes {
                 return (0, None);
             }
-            // A node that restarts often must not examine the same chunks every time.
+            // Start at a random chunk. Otherwise a node that restarts often would examine the same first chunks every time.
             let after = ChunkId(environment.random_id());
             (environment.random_below(u64::from(u32::MAX)), Some(after))
         })
@@ -259,8 +262,10 @@ impl Pass<'_> {
         };
     }
 
-    /// Stops reading all rows of a bucket that looked removed, if the bucket still exists. It usually does: removal is
-    /// suspected from a raised generation, and most changes of settings raise that too.
+    /// Checks whether a bucket that may have been removed still exists. If so, the pass stops reading every one of its rows.
+    ///
+    /// The bucket usually does exist. The only sign of a removal is that the bucket's generation counter has risen, and most
+    /// changes of its settings raise that counter too.
     async fn skip_rest_if_bucket_exists(&mut self, bucket: BucketId) {
         if self.suspicious.contains(&bucket) {
             self.look_for(bucket).await;
@@ -320,8 +325,10 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns whether a tombstone that is dated in the future is old enough to drop. Its age counts from when the partition's
-    /// floor was raised to cover it, so this also schedules that raise if necessary.
+    /// Returns whether a tombstone that is dated in the future is old enough to drop.
+    ///
+    /// Its own date is useless. So its age is counted from when the partition's floor (the ballot up to which writes are refused)
+    /// was raised to cover it. If necessary, this schedules such a raise.
     fn date_by_floor(&mut self, row: &WalkedRow) -> bool {
         let floors = self.memory.floors.entry(row.partition).or_default();
         let is_old = floors.is_old(row.ballot);
@@ -350,7 +357,8 @@ impl Pass<'_> {
         bound::to_ask_for(self.collector.environment.now_ms(), age_ms, SKEW_MS)
     }
 
-    /// Whether the bucket may have been removed: removal first raises its generation.
+    /// Whether the bucket may have been removed, judging by this disk alone. Every removal begins by raising the bucket's
+    /// generation counter, so a bucket whose counter has not risen cannot have been removed.
     pub(super) fn is_suspicious(&self, bucket: BucketId) -> bool {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }
@@ -365,21 +373,22 @@ impl Pass<'_> {
         !self.buckets.contains(&bucket)
     }
 
-    /// Whether a bucket with this generation may have been removed, which would have raised the generation.
+    /// Whether a bucket whose generation counter has this value may have been removed. Every removal raises that counter.
     ///
-    /// Only raises since the last forced recovery (in this era) count. A bucket whose record was lost in that recovery also
-    /// looks removed, but its data must not be deleted automatically.
+    /// Only raises since the last forced recovery count. The recovery may have lost a bucket's entry in the list of buckets. Such
+    /// a bucket looks removed, but its data must not be deleted automatically.
     fn may_be_removed(&self, generation: Generation) -> bool {
         generation > first_generation(self.layout.era)
     }
 
-    /// Whether no forced recovery has begun a new era since this pass got its layout.
+    /// Whether there has been no forced recovery since this pass got its layout. Each recovery raises the layout's `era`.
     fn is_of_this_era(&self) -> bool {
         let newest = self.collector.coordinator.layout();
         newest.is_some_and(|newest| newest.era == self.layout.era)
     }
 
-    /// Whether the bucket of a row or chunk on this disk, at the given generation, has been removed for good.
+    /// Whether `bucket` has been removed for good, so that its rows and chunks can be deleted. `generation` is the bucket's
+    /// generation counter, which a removal would have raised.
     pub(super) async fn is_removed(&mut self, bucket: BucketId, generation: Generation) -> bool {
         if bucket == BucketId::SYSTEM
             || self.buckets.contains(&bucket)
@@ -409,7 +418,7 @@ impl Pass<'_> {
                 return;
             }
         }
-        // A recovery may have lost buckets while they were being listed.
+        // An unlisted bucket has been removed, unless a forced recovery has happened meanwhile and may have lost it.
         if !self.buckets.contains(&bucket) && self.is_of_this_era() {
             self.removed.insert(bucket);
         }
@@ -475,8 +484,8 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Whether the rows of a key's older versions lag behind the key's main row on this disk: a version has a change that is
-    /// recorded only in the main row, or was removed but still has its own row.
+    /// Whether this disk has rows of an object's older versions that need updating. Each older version has its own row, but its
+    /// removal or change is first recorded only in the object's main row.
     fn has_outdated_rows(&self, key: &RowKey) -> bool {
         let is_live = |id| {
             let row = RowKey::object(key.bucket, key.key.row_of(id));
@@ -488,8 +497,11 @@ impl Pass<'_> {
         state.removed_versions().into_iter().any(is_live) || state.overrides().amended().count() > 0
     }
 
-    /// Applies the removals and changes of older versions that a key's main row records, and clears those records. That writes
-    /// the key's body again, so if the versions' rows are already up to date, it waits until the main row is old.
+    /// Updates the rows of an object's older versions with the removals and changes that are noted in its main row, and clears
+    /// those notes.
+    ///
+    /// Clearing them writes the main row again, including its body. So if the versions' rows are already up to date, this does
+    /// nothing until the main row is old.
     async fn tidy_key(&mut self, row: &WalkedRow, is_old: bool) {
         let held = self.disk.generation_of(row.key.bucket);
         if self.is_suspicious(row.key.bucket) && self.is_removed(row.key.bucket, held).await {

@@ -1,13 +1,13 @@
-//! Cleans up after the rewrite of an object's body, such as encrypting it, if its gateway died or a replica was behind
-//! (docs/internals/design/rewrites.md).
+//! Cleans up after rewrites, which store an object's body anew, for example to encrypt it (docs/internals/design/rewrites.md). A
+//! rewrite leaves garbage behind if its gateway dies, or if a replica lags behind.
 
 use super::pass::Pass;
 use ringfort_coordinator::ReadError;
 use ringfort_engine::walk::WalkedRow;
 
 impl Pass<'_> {
-    /// Removes a key's references to abandoned rewrites, and to bodies that rewrites have replaced. The chunk scan then deletes
-    /// their chunks as unreferenced.
+    /// Cleans up after rewrites of an object's body (for example, to encrypt it). Removes the key's references to abandoned
+    /// rewrites and to replaced bodies, so that the chunk scan finds their chunks unreferenced and deletes them.
     pub(super) async fn finish_rewrites(&self, row: &WalkedRow) -> Result<(), ReadError> {
         let coordinator = &self.collector.coordinator;
         let pace = &self.collector.pace;

@@ -20,14 +20,14 @@ pub(super) enum Kind {
     },
     /// The row belongs to this multipart upload. It holds a part, or the chunks of a part that was replaced.
     Part(UploadId),
-    /// A key that still holds information.
+    /// The row of an object key that is still needed, for example because it holds an object or an open upload.
     Key,
     /// A key whose row still records that an older version was removed or changed.
     Untidy {
         /// Whether the row has been unchanged for as long as tombstones are kept.
         is_old: bool,
     },
-    /// A key whose body is being rewritten, or that still refers to a body that a rewrite has replaced.
+    /// An object whose body is being stored anew (for example, to encrypt it), or that still refers to its body from before that.
     Rewriting,
     /// A row that this release cannot fully decode, and must therefore leave alone.
     Unknown,
@@ -69,7 +69,8 @@ pub(super) fn is_first(rule: &QuorumRule, disk: DiskId) -> bool {
             .is_some_and(|member| member.disk == disk)
 }
 
-/// Whether it is a disk's turn in a partition that is not moving. The members take turns, one per pass.
+/// Whether `disk` is the one to look for garbage in a partition in pass number `pass`. The partition's members take turns, one
+/// per pass. Always false while the partition is moving.
 pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
     let members = rule.members();
     let place = members.iter().position(|member| member.disk == disk);
@@ -79,10 +80,10 @@ pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
     !rule.is_joint() && u64::try_from(place).is_ok_and(|place| pass % count == place)
 }
 
-/// Whether the write that owns some chunks began at or after `bound`, and so may still be in progress.
+/// Whether `owner` is a write that began at or after `bound`. Such a write may still be in progress, so its chunks must be kept.
 ///
-/// A multipart upload is never too young. Its chunks are written only after it was created, so if its key does not list it as
-/// open, it has ended, and the set of chunks to keep is final.
+/// Always false for a multipart upload, whose age does not matter. An upload is recorded in its key before any of its chunks are
+/// written. So if the key does not list it as open, it has ended, and the set of chunks to keep is final.
 pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     match owner {
         BodyOwner::Operation(operation) => !bound::is_dead(operation.born, bound, false),
@@ -94,8 +95,8 @@ pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
 /// `false` is no reason to delete it.
 pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
     if let Some(head) = state.head.as_ref().filter(|head| head.owner == owner.owner) {
-        // A large object's chunk list is stored elsewhere. A single write uses every chunk that it stored, so the list need not
-        // be read. A multipart upload may have unused parts, so only the list could tell.
+        // A large object's chunk list is not in its row. If a single write created the object, the list is not needed, because
+        // such a write uses every chunk that it stored. That does not hold for a multipart upload, which may have unused parts.
         let names_all =
             head.body.has_external_list() && matches!(owner.owner, BodyOwner::Operation(_));
         let ids = ids_in_manifests(chunk);
@@ -112,13 +113,13 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
     }
 }
 
-/// Whether the rows of an upload's parts are still needed. Besides clients' open uploads, this covers the hidden uploads that
-/// receive an object from another site in pieces.
+/// Whether the rows that describe the parts of `upload` are still needed. They are if a client's upload is still open, or if it
+/// is an internal upload that is receiving an object from another site.
 pub(super) fn needs_parts(state: &KeyState, upload: UploadId) -> bool {
     state.has_open(upload) || state.rewrites().protects(BodyOwner::Upload(upload))
 }
 
-/// Whether the owner still needs the chunk.
+/// Whether `chunk` must be kept, given which chunks the write or upload that stored it still needs (`owned`).
 pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
         Owned::OpenUpload => true,
@@ -127,8 +128,10 @@ pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     }
 }
 
-/// Returns the ids under which an object may refer to a stored piece. Objects refer to a fragment by the id of its whole chunk.
-/// The stored id is included too, because a random id from an earlier release may look like a fragment's by chance.
+/// Returns the two ids under which an object may refer to the data stored as `stored`.
+///
+/// If `stored` is an erasure-coded fragment, objects use the id of its whole chunk. But earlier releases gave chunks random ids,
+/// which may look like a fragment's by chance, so `stored` itself is returned too.
 fn ids_in_manifests(stored: ChunkId) -> [ChunkId; 2] {
     [stored, ChunkId(chunk_of(stored.0))]
 }

@@ -80,7 +80,8 @@ fn pace() -> GarbagePace {
     }
 }
 
-/// Returns four partitions that are each on all three disks, with the first member rotating.
+/// Returns the layout entries of four partitions. Each partition is on all three disks, and the disks take turns to be listed
+/// first.
 fn rotated_rows() -> Vec<Row> {
     let row = |first: u16| {
         let member = |place: u16| Member {
@@ -215,7 +216,7 @@ impl Collected {
         Ok(())
     }
 
-    /// A write returns at a majority. This waits for the other replicas too, unless they are unreachable.
+    /// Waits until all reachable replicas have the latest write to `row`. The write itself returns as soon as a majority has it.
     async fn await_all_replicas(&self, row: &RowKey) {
         let ballot = |disk: &DiskReplica| disk.engine().row(row).unwrap().map(|it| it.ballot);
         let written = self.disks().iter().filter_map(ballot).max();
@@ -260,7 +261,7 @@ impl Collected {
         list
     }
 
-    /// An open upload with one part.
+    /// Starts a multipart upload, and stores one part of `len` bytes.
     async fn upload_part(&self, n: u8, key: &str, len: usize) -> RowKey {
         let upload = UploadId([n; 16]);
         let operation = self.coordinator().operation(None);
@@ -395,7 +396,8 @@ async fn space_comes_back() {
         cluster.delete(BUCKET, &format!("k{n}")).await;
     }
     cluster.pass(AGE + Duration::from_secs(2));
-    // Before it deletes orphaned chunks, the collector writes their keys again. That leaves new tombstones to collect.
+    // Before the collector deletes orphaned chunks, it rewrites the row of their object. That leaves new tombstones, which have
+    // to be collected too.
     cluster.collect(3).await;
     cluster.pass(AGE + Duration::from_secs(2));
     cluster.collect(3).await;

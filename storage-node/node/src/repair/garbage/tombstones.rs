@@ -1,5 +1,6 @@
 //! Drops the old tombstones of one partition (docs/internals/design/garbage.md). It checks that all members hold them, raises
-//! the members' floors so that no delayed write can bring a key back, and then removes the rows.
+//! each member's floor (the ballot up to which it refuses writes) so that no delayed write can bring a key back, and then removes
+//! the rows.
 //!
 //! [`collect`] in `ring` decides what may be dropped. This module sends the requests.
 
@@ -22,7 +23,7 @@ pub(super) type Tombstones = Vec<(RowKey, Ballot)>;
 /// The outcome for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DropOutcome {
-    /// This many rows were dropped, on all members.
+    /// The drop succeeded on all members. Holds the number of rows dropped.
     Rows(u64),
     /// The drop must be tried again later, because a member is unreachable or lacks a tombstone, or the layout has changed.
     /// Some members may have dropped the rows already.
@@ -89,8 +90,8 @@ pub(super) async fn collect_partition(
         return DropOutcome::Waits;
     }
 
-    // Drop on all members at once: the less time the replicas differ, the less a sweep finds to repair. If one misses the drop,
-    // the sweep rewrites the tombstone on all, and a later pass drops it again.
+    // Drop on all members at once, so that they differ only briefly and background repair rarely notices. If a member misses the
+    // drop, repair copies its tombstone back to the others, and a later pass drops it again.
     let dropped = members
         .nodes
         .iter()
@@ -113,7 +114,8 @@ pub(super) async fn raise_floor(
     let Some(members) = Members::of(layout, partition) else {
         return false;
     };
-    // Check first that all members are reachable. While one is down, each pass would raise the others' floors in vain.
+    // Check first that all members are reachable. The new floor is useful only if all of them store it, so while one is down,
+    // each pass would write to the others in vain.
     for (_, node) in &members.nodes {
         if collector.ask(*node, PingRequest {}).await.is_err() {
             return false;

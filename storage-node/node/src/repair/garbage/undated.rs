@@ -1,21 +1,24 @@
-//! The age of tombstones whose ballots are far ahead of the clock (docs/internals/design/clocks.md). Pure.
+//! Measures the age of tombstones whose timestamps (ballots) are far in the future (docs/internals/design/clocks.md). No I/O.
 //!
-//! After a start with a date in the future, all later ballots lie beyond that date, and say nothing about a row's age. The
-//! collector then raises the partition's floor on all members, which forces every new write to use a higher ballot. So a
-//! tombstone at or below the floor is at least as old as that raise. The time since the raise is measured by the monotonic
-//! clock, and starts over after a restart.
+//! Once a process has run with its clock far ahead, all later ballots lie beyond that date, and say nothing about a row's age.
+//! The collector then raises the partition's *floor* on all members: every new write must use a ballot above it. So a tombstone
+//! at or below the floor was written before the raise, and the time since the raise is its minimum age. That time is measured by
+//! the monotonic clock, and starts over after a restart.
 
 use ringfort_ring::ballot::Ballot;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The floors that were raised in one partition to measure the age of tombstones that are dated in the future. A tombstone at
-/// or below a floor was written before that floor was raised.
+/// Measures the age of one partition's tombstones that are dated in the future.
+///
+/// A partition refuses writes with ballots up to its *floor*. So a tombstone at or below a floor was written before that floor
+/// was set, and is at least as old.
 #[derive(Debug, Default)]
 pub(super) struct RaisedFloors {
     /// Tombstones at or below this ballot are old enough to be dropped.
     old: Ballot,
-    /// A higher floor that is not old enough yet, and when it was raised.
+    /// The latest floor (the ballot up to which writes are refused) and when it was set. It moves to `old` once enough time has
+    /// passed.
     young: Option<(Ballot, Instant)>,
 }
 
@@ -31,8 +34,8 @@ impl RaisedFloors {
         tombstone <= self.old
     }
 
-    /// Whether the last floor has become old, so that another may be raised. Raises are kept rare, because each makes the
-    /// writes in progress start over.
+    /// Whether the floor (the ballot up to which writes are refused) may be raised again, because the previous raise is old
+    /// enough. Raises are kept rare, because each forces the writes in progress to start over.
     pub(super) fn may_raise(&self) -> bool {
         self.young.is_none()
     }

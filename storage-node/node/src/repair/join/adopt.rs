@@ -1,6 +1,9 @@
-//! Takes over ("adopts") the limits by which a partition's old members refuse outdated writes: the floor, the birth bound and
-//! the buckets' generations. A member takes the highest values from a majority of the old members, in the epoch of the move. A
-//! new member also takes over their promises, and only then votes.
+//! When a partition moves, its new members must refuse the same outdated writes as the old ones. So they take over ("adopt")
+//! three limits: the *floor* on a write's ballot, the *birth bound* on its start time, and each bucket's *generation* (the
+//! version of its settings).
+//!
+//! A member takes the highest values that a majority of the old members report during the move. A new member also takes over
+//! their Paxos promises, and only then votes.
 //!
 //! Members that stay through the move adopt too, because they may have been down when a limit was raised. If the number of
 //! replicas changes, such members alone could form a majority of the new set, and the limit would be lost.
@@ -16,21 +19,22 @@ use ringfort_types::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far ahead of this node's clock a healthy disk's promises and floors can be, in milliseconds. This allows for the second
-/// that a disk promises in advance, for clock skew, and for an ample margin.
+/// How far ahead of this node's clock the ballots that another disk reports can be if its clock is right, in milliseconds. A disk
+/// records its promises one second in advance. The rest allows for clock skew, with an ample margin.
 const SANE_AHEAD_MS: u64 = 10_000;
 
-/// What the old members of a batch's partitions reported.
+/// The limits for refusing outdated writes, as reported by the disks that held a batch's partitions before the move.
 struct OldMemberReports {
     adoptions: Vec<(Learning, Adoption)>,
     generations: Vec<(BucketId, Generation)>,
 }
 
 impl Joiner {
-    /// Takes over the old members' limits for the batch's partitions, and lets the disk vote in them.
+    /// Makes the disk a voting member of the batch's partitions. It first takes over the limits by which the old members refuse
+    /// outdated writes.
     ///
-    /// Rows left from an earlier membership are deleted first, but only once a majority of the old members has answered.
-    /// Otherwise they may be the last copy, which a forced recovery can use.
+    /// If the disk has rows from an earlier time as a member, they are deleted, but only once a majority of the old members has
+    /// answered. Without such a majority, those rows may be the last copy, which a forced recovery can use.
     pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
         let all: Vec<_> = batch.under_way().map(|one| one.partition).collect();
         let heard = self.ask_old_members(batch, true).await;
@@ -53,17 +57,18 @@ impl Joiner {
         }
     }
 
-    /// Takes over the old members' limits in the partitions of which the disk was already a member before the move. It may have
-    /// been down when they were raised.
+    /// Catches up on the limits for refusing outdated writes, in the partitions that the disk holds both before and after the
+    /// move. The disk may have been down when the other members raised those limits.
     pub(super) async fn adopt_as_stayer(&self, layout: &Layout, batch: &mut Batch<'_>) {
-        // A member that joined with this move has already taken over the limits, when it began to vote.
+        // Skip the partitions that the disk joined in this move. It took over their limits when it began to vote there.
         let stays = |one: &&Learning| one.own.joined < one.epoch;
         let staying: Vec<Learning> = batch.under_way().filter(stays).cloned().collect();
         if staying.is_empty() {
             return;
         }
         let mut of_them = Batch::new(layout, batch.disk, staying, batch.limiter);
-        // The old members' promises are not needed here, because a promise binds only in the epoch in which it was made.
+        // Leave out the old members' Paxos promises. A promise holds only within one epoch (version of the partition's
+        // membership), and the move has begun a new one.
         let heard = self.ask_old_members(&mut of_them, false).await;
         let done = batch.disk.adopt_facts(&heard.adoptions, &heard.generations);
         if let Err(error) = done.await {
@@ -81,12 +86,13 @@ impl Joiner {
         Timestamp::from_ms(now_ms).plus_ms(SANE_AHEAD_MS)
     }
 
-    /// Asks the old members of a batch for their limits, and fails the partitions in which no majority answers. If `promises`
-    /// is set, the returned floors also cover every ballot that the old members may have promised.
+    /// Asks the old members of a batch's partitions which outdated writes they refuse. Marks a partition as failed if no majority
+    /// answers. If `promises` is set, the returned floors (the ballots up to which writes are refused) also cover every ballot
+    /// that the old members may have promised.
     ///
-    /// A disk whose clock was once wrong may have promised ballots far in the future. A member that took this over would refuse
-    /// normal ballots until that time. So such an answer is used only if it is needed for a majority. Writers then choose
-    /// ballots above that promise, as they already do for the old members.
+    /// A disk whose clock was once wrong may have promised ballots far in the future. If this disk inherited that promise, it
+    /// would refuse normal ballots until then. So such a reply is used only if it is needed for a majority. Writers then choose
+    /// ballots above the promise, as they already do for the old members.
     async fn ask_old_members(&self, batch: &mut Batch<'_>, promises: bool) -> OldMemberReports {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();
@@ -115,7 +121,8 @@ impl Joiner {
             }
         }
 
-        // Take the lowest floors first, so that one far in the future is used only if a majority needs it.
+        // Go through the replies from the lowest ballot up, so that a ballot far in the future is used only if a majority needs
+        // that reply.
         said.sort_unstable();
         let latest = self.latest_sane();
         let mut answered = BTreeSet::new();
@@ -141,8 +148,8 @@ impl Joiner {
         }
     }
 
-    /// Fetches one disk's limits for the `asked` partitions, and the generations of all buckets, which may take several pages.
-    /// Returns `None` if any request fails.
+    /// Fetches the limits by which one disk refuses outdated writes: those of the `asked` partitions, and the generation
+    /// (settings version) of every bucket. The generations may take several pages. Returns `None` if any request fails.
     pub(super) async fn facts_of(
         &self,
         node: NodeId,
@@ -153,7 +160,8 @@ impl Joiner {
             after,
         };
         let (mut reply, _) = self.ask(node, request(None)).await.ok()?;
-        // Only the first reply needs to confirm the epochs. Generations never fall, so the later pages are at least as recent.
+        // Take only the bucket generations from the later pages. There is no need to check the partitions' epochs again:
+        // generations never fall, so later pages are at least as up to date as the first.
         while reply.has_more {
             let last = reply.generations.last().map(|(bucket, _)| *bucket);
             let (mut more, _) = self.ask(node, request(last)).await.ok()?;

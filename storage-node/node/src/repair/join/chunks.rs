@@ -12,8 +12,8 @@ use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, RecordName, Sca
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The estimated memory for one chunk that waits to be copied. Its entry includes an object key, and exists twice while the
-/// window is built.
+/// The estimated memory for each chunk that waits to be copied. Its entry includes an object key, and exists twice while the list
+/// of chunks to copy is being built.
 const LISTED_BYTES: usize = 1024;
 const NO_ROOM: &str = "this disk has no space for its chunks";
 
@@ -49,12 +49,14 @@ impl Wanted for ChunkToCopy {
 struct Cursor {
     disk: DiskId,
     after: Option<ChunkId>,
-    /// The partitions that this member has not refused on any page so far.
+    /// The partitions that this member has listed without gaps so far. A partition is removed if the member refuses it on any
+    /// page.
     shown: BTreeSet<PartitionId>,
 }
 
 impl Joiner {
-    /// Copies the chunks, and fails the partitions in which that is not possible.
+    /// Copies the chunks of the batch's partitions to this disk. Marks a partition as failed if its chunks cannot all be copied
+    /// now.
     pub(super) async fn copy_chunks(&self, batch: &mut Batch<'_>) {
         let mut answered = BTreeSet::new();
         let mut cursors = Vec::new();
@@ -77,7 +79,7 @@ impl Joiner {
         for lacking in left {
             let chunk = lacking.chunk.id;
             let is_nowhere = lacking.holders.is_empty();
-            // The chunk has been deleted, or was copied from another holder that listed it later.
+            // Nothing is missing if the chunk has been deleted, or if it has since been copied from another disk.
             if (is_nowhere && !lacking.is_damaged) || batch.disk.has_chunk(chunk) {
                 continue;
             }
@@ -105,8 +107,8 @@ impl Joiner {
         cursors: &mut Vec<Cursor>,
         answered: &mut BTreeSet<(PartitionId, DiskId)>,
     ) -> Window<ChunkToCopy> {
-        // The key includes the digest. Otherwise a wrong digest from one holder would make the others' good copies fail
-        // verification.
+        // Entries are keyed by id and digest. If they were merged by id alone, one source disk's wrong digest would make intact
+        // data from the other disks fail verification.
         let mut listed: BTreeMap<(ChunkId, [u8; 32]), ChunkToCopy> = BTreeMap::new();
         while !cursors.is_empty() && listed.len() * LISTED_BYTES < self.window_bytes {
             let mut pages = Vec::new();
@@ -173,8 +175,8 @@ impl Joiner {
         Some((cursor, reply.chunks))
     }
 
-    /// Copies the single chunk in `stretch` from a holder. Returns the stretch, which still contains the chunk if the copy
-    /// failed, and whether the holder has stopped answering.
+    /// Copies one chunk from `holder`. The chunk is the only item in `stretch`, and is removed from it on success. Returns
+    /// `stretch`, and whether the holder has stopped answering.
     async fn copy_chunk(
         &self,
         batch: &Batch<'_>,
@@ -188,8 +190,9 @@ impl Joiner {
             return (stretch, false);
         };
 
-        // Wait for the rate limiter before the fetch, which spreads the copies evenly. After a failure, wait only once a fetch
-        // has succeeded: a long series of failures must pass quickly, or the move would look stalled.
+        // Normally, wait for the rate limiter before the fetch, which spreads the traffic evenly. If the previous fetch failed,
+        // wait afterwards instead, and only on success. Otherwise a long series of failures would take so long that the move
+        // would look stalled.
         let waits_first = is_copying.load(Ordering::Relaxed);
         if waits_first {
             batch.limiter.take(one.chunk.len as usize).await;

@@ -4,7 +4,7 @@
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::majority;
 
-/// The verdict on one row, from the old members' answers.
+/// Whether a new member can copy a row, judging by the row's ballots on the partition's old members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RowVerdict {
     /// A majority holds the row at this ballot, so it can be copied from any member of that majority.

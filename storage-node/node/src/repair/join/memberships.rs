@@ -1,7 +1,7 @@
-//! Lets the disk vote in every partition that it has newly joined, both before and while a batch is copied.
+//! Makes a disk a voting member of the partitions that are newly assigned to it, even while it is busy copying other partitions.
 //!
 //! Until a new member votes, its partition cannot tolerate a fault. Copying a batch may take hours, so partitions that the disk
-//! gains meanwhile must not wait for it. [`Leaver`](crate::repair::Leaver) must not run concurrently, because it would delete
+//! gains meanwhile must not wait for that. [`Leaver`](crate::repair::Leaver) must not run concurrently, because it would delete
 //! the writes that the disk accepts in those partitions.
 
 use super::{Batch, Joiner};
@@ -16,16 +16,18 @@ use tokio::sync::oneshot;
 
 /// The pause before the first check for new memberships, and before the first retry.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest pause. A check walks all partitions, and a new layout ends the pause anyway.
+/// The longest pause between two checks for new memberships. It is long because a check walks all partitions, and a new layout
+/// triggers a check at once anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Joiner {
-    /// Lets the disk vote in each partition that it has newly joined, and returns whether that succeeded for all. Skips the
-    /// partitions in `copying`: a new membership starts by deleting the partition's rows, and a running copy could add outdated
-    /// rows afterwards.
+    /// Makes the disk a voting member of each partition that is newly assigned to it, and returns whether that succeeded for all.
+    ///
+    /// Skips the partitions in `copying`. Joining begins by deleting the partition's rows, and a transfer that is still running
+    /// could add outdated rows afterwards.
     ///
     /// # Errors
-    /// If the engine fails while starting partitions of a pool, or those that a recovery gave this disk.
+    /// If the engine fails while the disk joins erasure-coded partitions, or partitions that a forced recovery gave it.
     pub(super) async fn activate_memberships(
         &self,
         disk: &DiskReplica,
@@ -42,11 +44,12 @@ impl Joiner {
 
         let mut new = disk.learning(layout);
         new.retain(|one| !copying.contains(&one.partition) && disk.must_adopt(one));
-        // Skip the partitions that a forced recovery gave this disk, where it is an old member itself. Joining would delete its
-        // rows, which may be the last copy.
+        // Skip the partitions in which this disk is itself one of the old members, because a forced recovery put it there.
+        // Joining as a new member would delete its rows, which may be the last copy.
         new.retain(|one| !one.old.contains(&one.own));
 
-        // An erasure-coded partition holds only chunks, so there are no limits on row writes to take over.
+        // Join erasure-coded partitions without asking the old members which outdated row writes to refuse. These partitions hold
+        // only chunks.
         let coded = new.extract_if(.., |one| layout.code_of(one.partition).is_some());
         let coded: Vec<_> = coded.map(|one| (one, Adoption::default())).collect();
         disk.adopt_as_new(&coded, &[]).await?;
@@ -66,8 +69,11 @@ impl Joiner {
         Ok(is_done)
     }
 
-    /// Keeps letting the disk vote in the partitions that new layouts assign to it, until `copied` fires. A running activation
-    /// is never cancelled: if it had already recorded the join, nothing would let the disk vote afterwards.
+    /// Runs alongside a transfer until `copied` fires, and makes the disk a voting member of the partitions that new layouts
+    /// assign to it.
+    ///
+    /// `copied` is checked only between attempts. An attempt that was cancelled halfway might have recorded the join without
+    /// enabling the vote, and nothing would enable it later.
     pub(super) async fn activate_memberships_meanwhile(
         &self,
         disk: &DiskReplica,

@@ -1,5 +1,6 @@
-//! After a restore from backups of different ages, gives a member the union of all copies of its partitions
-//! (docs/internals/design/restores.md). The member starts voting only at the end, and every step may be repeated.
+//! Merges a partition's replicas after the disks were restored from backups of different ages
+//! (docs/internals/design/restores.md). Each member collects the rows and chunks from all restored disks, and only then starts
+//! voting. Every step is safe to repeat.
 
 mod rows;
 
@@ -40,7 +41,8 @@ struct Merge<'a> {
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
-    /// Where each copy of a partition differs from this disk.
+    /// For each partition and each disk that holds it, the leaves (subdivisions of the partition) in which that disk differs from
+    /// this one.
     differing: BTreeMap<(PartitionId, DiskId), DifferingLeaves>,
     adoptions: BTreeMap<PartitionId, Adoption>,
     generations: BTreeSet<(BucketId, Generation)>,
@@ -53,7 +55,8 @@ struct DifferingLeaves {
 }
 
 impl Joiner {
-    /// Merges the restored backups of each partition in which the disk is waiting for that. Returns whether all are merged now.
+    /// After a restore from backups, merges the data of the other restored disks into each of this disk's partitions that still
+    /// needs it. Returns whether all are merged now.
     pub(crate) async fn merge(&self, disk: &DiskReplica, layout: &Layout) -> bool {
         let learning = |&(partition, own): &(PartitionId, Replica)| {
             let row = layout.row(partition)?;
@@ -85,11 +88,12 @@ impl Joiner {
         disk.unmerged().is_empty()
     }
 
-    /// Whether a member of the partition may not have merged the restored backups yet. Until all have, former members must keep
-    /// their rows.
+    /// Whether some member of the partition may still have to merge the data of the disks that were restored from backups. Until
+    /// all members have, a disk that has left the partition must keep its rows for them.
     pub(crate) async fn awaits_merge(&self, layout: &Layout, partition: PartitionId) -> bool {
         let members = layout.rule(partition).map(|rule| rule.members());
-        // If any member has joined since the restore, it copied from a majority that had merged, so there is no need to wait.
+        // There is no need to wait if any member has joined since the restore. To join, it had to copy from a majority that had
+        // finished merging.
         let members = members.filter(|all| all.iter().all(|it| merges(it.joined)));
         for Replica { disk, joined } in members.unwrap_or_default() {
             if let Some(node) = layout.node_of(disk) {
@@ -108,8 +112,9 @@ impl Merge<'_> {
     async fn run(&self) -> MergeResult<()> {
         let mut survey = self.survey().await?;
         self.merge_rows(&survey).await?;
-        // Merge the system partition again. Meanwhile, another member may have moved a possibly deleted credential to a new
-        // key, in a leaf that the first survey found equal.
+        // Merge the system partition a second time. A member that finds a credential which may have been deleted moves it to a
+        // new key. Another member may have done so since the first survey, in a part of the partition that was equal then and so
+        // was not scanned.
         let system = partition_of_shard([0; 16], Shard(0), self.layout.standard_partitions());
         let mut again = self.survey().await?;
         again.copies.retain(|partition, _| *partition == system);
@@ -122,8 +127,8 @@ impl Merge<'_> {
         Ok(self.disk.adopt_as_new(&adoptions, &generations).await?)
     }
 
-    /// Asks all disks what they hold of the partitions, and fails if one does not answer. A disk that is out need not answer.
-    /// It is still used if it was restored, because it may have failed only after its backup was made.
+    /// Asks all disks what they hold of the partitions, and fails if a disk in service does not answer. A disk that is marked as
+    /// out of service is optional. It is used if it was restored too, because its backup may date from before it failed.
     async fn survey(&self) -> MergeResult<Survey> {
         let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
@@ -162,8 +167,8 @@ impl Merge<'_> {
                 let past = reply.mark.rows.remove(&id);
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
-                // A row that a copy lacks may have been deleted, but only if that disk was a full member (it has a `past`). For
-                // other disks, ignore the leaves that they have empty.
+                // If that disk was a full member (it has a `past`), the rows that it lacks matter too, because it may have
+                // deleted them. Otherwise only the leaves (subdivisions of the partition) in which it has rows matter.
                 let relevant = match past {
                     Some(_) => u32::MAX,
                     None => rows.occupied(),
@@ -191,13 +196,14 @@ impl Merge<'_> {
         Ok(survey)
     }
 
-    /// Copies the chunks that this disk lacks from the other copies. In an erasure-coded partition, it takes only its own
-    /// fragments and whole copies. Sweeps later rebuild the fragments that are still missing.
+    /// Fetches the chunks that this disk lacks from the other restored disks. In an erasure-coded partition, it takes only whole
+    /// chunks and the fragments that belong on this disk. Background repair later rebuilds the fragments that are still missing.
     async fn merge_chunks(&self, survey: &Survey) -> MergeResult<()> {
         let scans = survey.scans(|id, copy| {
             let slots = PoolSlot::of(self.layout, id, copy.disk).zip(copy.past.as_ref());
             match slots.and_then(|(slot, past)| past.holders.get(usize::from(slot.index))) {
-                // That disk has the same slot as in its backup, so its pieces are already where readers look for them.
+                // Skip that disk. It is responsible for the same fragments as when it was backed up, so they are already where
+                // readers look for them.
                 Some(holder) if *holder == copy.disk => 0,
                 _ => survey.differing[&(id, copy.disk)].chunks,
             }
@@ -254,7 +260,7 @@ impl Merge<'_> {
                 let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
                 kept.await.unwrap_or_else(report::error);
             }
-            // Skip an unreadable chunk. If no other copy has it, the verification that follows a restore reports the loss.
+            // Skip an unreadable chunk. If no other disk has it, the verification that follows a restore reports the loss.
             Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => report::error(why),
             answer => drop(answer?),
         }
@@ -269,7 +275,8 @@ impl Merge<'_> {
 }
 
 impl Survey {
-    /// Groups the scans by disk. `leaves` returns the bit mask of the leaves to scan in one copy of a partition.
+    /// Returns what to scan on each disk. For one partition on one disk, `leaves` returns the bit mask of the leaves
+    /// (subdivisions of the partition) to scan.
     fn scans(
         &self,
         leaves: impl Fn(PartitionId, &PartitionCopy) -> u32,

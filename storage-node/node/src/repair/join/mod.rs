@@ -1,6 +1,6 @@
-//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md). The disk
-//! takes over the old members' limits on writes, copies the rows, copies the chunks, and records that it is synced. Each step
-//! is durable, and the copy restarts after a crash.
+//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md). The disk learns
+//! from the old members which outdated writes to refuse, copies the rows, copies the chunks, and records that it has everything
+//! ("synced"). Each step is durable, and copying starts over after a crash.
 //!
 //! Partitions are copied in batches, with one scan of the old members per batch. If no majority of a partition's old members
 //! answers, that partition is tried again later.
@@ -37,18 +37,20 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use window::Holder;
 
-/// How long one request of a copy may take.
+/// The timeout for each request to a source disk.
 const DEADLINE: Duration = Duration::from_secs(20);
 /// How long to wait before each further attempt at a request.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
-/// After this many passes in a row that scanned but completed no partition, a disk's scans no longer count as progress.
+/// The number of consecutive passes that may scan the source disks without completing a partition. After that, the disk's scans
+/// no longer count as progress, so that the cluster can see that its move is stuck.
 const FRUITLESS_PASSES_MAX: u32 = 3;
 /// The maximum number of partitions copied in one pass. Each pass reads across the source disks' whole logs, so it covers as
 /// many partitions as fit in one request.
 const BATCH: usize = SyncFactsRequest::MAX;
-/// Rows or chunks listed in one answer.
+/// The maximum number of rows or chunks in one page of a scan.
 const PIECE: u16 = 1_000;
-/// What the rate limiter charges for one page of a scan, which slows clients about as much as copying this many bytes.
+/// The number of bytes that the rate limiter charges for one page of a scan. Listing a page slows clients about as much as
+/// copying that amount of data.
 const LISTING_COST_BYTES: u64 = 512 << 10;
 
 /// The limits on bandwidth and memory for copying partitions to a node.
@@ -86,7 +88,7 @@ pub struct JoinTotals {
     pub bytes: u64,
     /// Rows on which the old members disagreed, so that they were repaired instead of copied.
     pub settled: u64,
-    /// What the node's disks have repaired in erasure-coded partitions, whether or not they were new members.
+    /// The totals of all repairs in erasure-coded partitions. They include routine repairs, not just the filling of new members.
     pub pools: RebuildTotals,
     /// Units of progress that copy no data, such as the pages of a long scan.
     pub steps: u64,
@@ -111,7 +113,7 @@ pub(crate) struct Joiner {
     pub(crate) balance: RateLimiter,
     pub(crate) window_bytes: usize,
     pub(crate) totals: Arc<Mutex<JoinTotals>>,
-    /// For each disk, how many passes have scanned in vain since it last completed a partition.
+    /// For each disk, the number of passes since it last completed a partition. Only passes that scanned the source disks count.
     pub(crate) fruitless_passes: Mutex<BTreeMap<DiskId, u32>>,
     /// Delivers newer layouts while a batch is being copied.
     pub(crate) layouts: watch::Receiver<Option<Arc<Layout>>>,
@@ -123,13 +125,13 @@ struct Source {
     of: BTreeMap<PartitionId, Replica>,
 }
 
-/// Partitions in progress in one pass.
+/// The partitions that a disk copies together in one pass, and the disks that it copies them from.
 struct Batch<'a> {
     disk: &'a DiskReplica,
     learning: BTreeMap<PartitionId, Learning>,
     sources: BTreeMap<DiskId, Source>,
-    /// Source disks that the cluster has given up, so the copy does not wait for them. If such a disk returns, it hands over
-    /// the chunks that only it has.
+    /// Source disks that are marked as out of service, so the batch does not wait for them. If such a disk returns, it sends the
+    /// members any chunks that only it has.
     lost: BTreeSet<DiskId>,
     limiter: &'a RateLimiter,
     /// Partitions left for the next round, each with its first error.
@@ -137,8 +139,10 @@ struct Batch<'a> {
 }
 
 impl Joiner {
-    /// Copies one batch of the partitions that are moving to `disk`. Before and during the copy, it also lets the disk start
-    /// voting in new partitions. Only partitions in which the disk votes are copied.
+    /// Copies one batch of the partitions that are moving to `disk`.
+    ///
+    /// The disk copies a partition only once it is a voting member there. So this also makes it a voting member of newly assigned
+    /// partitions, both before and during the transfer.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> BatchOutcome {
         if let Err(error) = self
             .activate_memberships(disk, layout, &BTreeSet::new())
@@ -165,7 +169,8 @@ impl Joiner {
         let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
 
-        // Copy the partitions with the fewest surviving members to spare first.
+        // Start with the partitions that are closest to losing data, which are those that can afford to lose the fewest further
+        // members.
         let urgency = |one: &Learning| {
             let code = layout.code_of(one.partition);
             let left = one.old.iter().filter(|old| !is_lost(layout, one, old));
@@ -232,8 +237,8 @@ impl Joiner {
         }
     }
 
-    /// Counts a step that copies nothing as progress, so that a long scan does not make the move look stuck. The step is not
-    /// counted if the disk keeps repeating passes that fail.
+    /// Counts work that copies no data, such as a page of a scan, as progress. Otherwise a long scan would make the partition's
+    /// move look stuck. Nothing is counted once several of the disk's passes in a row have failed.
     pub(super) fn note_step(&self, disk: DiskId) {
         let fruitless = self.fruitless_passes.lock().get(&disk).copied();
         self.totals.lock().steps += u64::from(fruitless < Some(FRUITLESS_PASSES_MAX));
@@ -313,8 +318,8 @@ impl Joiner {
         Ok(reply)
     }
 
-    /// Sends a request, and retries if it gets no answer. The retries survive a broken connection or one timeout, but end
-    /// before the cluster would consider the move stuck.
+    /// Sends a request, and retries if there is no reply. The retries last long enough to outlive a broken connection or one
+    /// timeout, but end before the cluster would consider the partition's move stuck.
     async fn ask_with_retries<C: Call + Clone>(
         &self,
         node: NodeId,
@@ -360,7 +365,8 @@ impl<'a> Batch<'a> {
         let mut sources: BTreeMap<DiskId, Source> = BTreeMap::new();
         for learning in &some {
             for old in &learning.old {
-                // A disk that rejoins after losing data is also listed as an old member. Never copy from that old replica.
+                // If this disk lost the partition's data and is being refilled, the layout lists it as both an old and a new
+                // member. It must not copy from itself.
                 let is_self = old.disk == disk.id() && *old != learning.own;
                 let Some(node) = layout.node_of(old.disk).filter(|_| !is_self) else {
                     continue;
@@ -405,7 +411,7 @@ impl<'a> Batch<'a> {
         learning.filter(|one| !self.failed.contains_key(&one.partition))
     }
 
-    /// Fails each partition for which no majority of the old members has answered.
+    /// Marks a partition as failed unless a majority of its old members is in `answered`. `what` completes the error message.
     fn require_majority(&mut self, answered: &BTreeSet<(PartitionId, DiskId)>, what: &str) {
         let lacking: Vec<_> = self
             .under_way()
@@ -430,8 +436,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Whether every old member of a partition has answered. Ignores disks that the cluster has given up, and this disk's own
-    /// lost replica.
+    /// Whether every old member of a partition has answered. Disks that are marked as out of service need not answer. Neither
+    /// does this disk, if it is being refilled after losing the partition's data.
     fn all_heard(
         &self,
         partition: PartitionId,
@@ -470,10 +476,10 @@ const fn is_silence(error: &CallError) -> bool {
     matches!(error, CallError::TimedOut | CallError::Unreachable(_))
 }
 
-/// Whether a move rebuilds a lost replica, and so takes priority over rebalancing. That is the case if an old member is out, or
-/// this disk is refilling a partition that it lost.
+/// Whether a move rebuilds a lost replica, and so takes priority over rebalancing. That is the case if an old member is out of
+/// service, or this disk is refilling a partition that it lost.
 ///
-/// A partition with a single replica never qualifies: if that replica is out, there is nothing to copy, and the move may never
+/// A partition with a single replica never qualifies: if that replica is lost, there is nothing to copy, and the move may never
 /// finish.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     learning.old.len() > 1
@@ -487,7 +493,7 @@ fn is_lost(layout: &Layout, learning: &Learning, old: &Replica) -> bool {
     is_out(layout, old.disk) || (old.disk == learning.own.disk && *old != learning.own)
 }
 
-/// Whether a disk or its node is out, or is no longer in the layout.
+/// Whether a disk or its node is marked as out of service, or is no longer in the layout.
 fn is_out(layout: &Layout, disk: DiskId) -> bool {
     let entry = layout.disks.iter().find(|entry| entry.id == disk);
     entry.is_none_or(|entry| {

@@ -1,8 +1,8 @@
 //! Copies the rows of a batch of partitions, by scanning all old members side by side in key order.
 //!
-//! A row on which a majority agrees is copied. Such rows are collected in a window, and fetched in the order of the holders'
-//! logs to avoid seeks. Any other row is *open*, and is *settled*: it is written again to the old and new members, including
-//! this disk.
+//! A row on which a majority agrees is copied. Many such rows are collected first, and then fetched in the order of the source
+//! disks' logs to avoid seeks. A row on which the members disagree is called *open*. It is repaired (*settled*) by writing it
+//! again to the old and new members, including this disk.
 
 use super::judge::{RowVerdict, judge};
 use super::window::{Holder, Stretch, Wanted, Window};
@@ -20,13 +20,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many rows on which the old members disagree are repaired at the same time.
 const SETTLED_AT_ONCE: usize = 8;
-/// What the rate limiter charges for copying a row, on top of its size, to reflect how much it slows clients. Settling a row
-/// costs more, because it takes a whole write.
+/// The number of bytes that the rate limiter charges for copying a row, on top of its size, to reflect how much that slows
+/// clients. Repairing a row on which the members disagree costs `SETTLING_COST_BYTES`, because it takes a full replicated write.
 const ROW_COST_BYTES: u64 = 8 << 10;
 const SETTLING_COST_BYTES: u64 = 64 << 10;
 
 type Order = (bool, Vec<u8>);
-/// The partitions whose copy has failed, with the reasons. The transfers from all source disks share this map.
+/// The partitions that could not be copied, with the reasons. The transfers from all source disks share this map.
 type Failures = Mutex<BTreeMap<PartitionId, String>>;
 
 /// The position of a scan of one old member's rows.
@@ -35,7 +35,7 @@ struct Cursor {
     queue: VecDeque<(Order, RowKey, PartitionId, Ballot)>,
     after: Option<RowKey>,
     is_done: bool,
-    /// The member has stopped answering, so a row that it has not listed may still exist.
+    /// Whether the member has stopped answering. Its listing is then incomplete, so it may hold rows that it has not listed.
     has_failed: bool,
     /// The partitions that the member has refused to list, because it does not vote there in the requested epoch.
     refused: BTreeSet<PartitionId>,
@@ -57,7 +57,7 @@ impl Wanted for RowToCopy {
 }
 
 impl Joiner {
-    /// Copies the rows, and fails the partitions in which that is not possible.
+    /// Copies the rows of the batch's partitions to this disk. Marks a partition as failed if its rows cannot all be copied now.
     pub(super) async fn copy_rows(&self, batch: &mut Batch<'_>) {
         let mut cursors: BTreeMap<DiskId, Cursor> = batch
             .sources
@@ -104,8 +104,8 @@ impl Joiner {
         batch.require_majority(&answered, "listed all of its rows");
     }
 
-    /// Fetches pages until every unfinished cursor has a row buffered. Cursors that are merely low fetch a page too, so that
-    /// all source disks work at once.
+    /// Fetches pages until every unfinished cursor has a row buffered. Whenever one runs empty, all cursors with less than a page
+    /// buffered fetch more, so that all source disks work at once.
     async fn fill(&self, batch: &Batch<'_>, cursors: &mut BTreeMap<DiskId, Cursor>) {
         let has_run_out = |cursor: &Cursor| !cursor.is_done && cursor.queue.is_empty();
         while cursors.values().any(has_run_out) {
@@ -154,8 +154,10 @@ impl Joiner {
         cursor.after = reply.examined;
     }
 
-    /// Fetches the `wanted` rows from their holders, and repairs those that no holder has at the expected ballot any more. Such
-    /// a row was overwritten, perhaps by a write that never reaches a majority, so skipping it could lose the agreed value.
+    /// Fetches the `wanted` rows from the source disks, and stores them.
+    ///
+    /// If no source has a row at the expected ballot any more, the row has been overwritten since it was listed. It is then
+    /// repaired instead of skipped: the newer write may never reach a majority, so skipping could lose the agreed value.
     async fn copy(&self, batch: &mut Batch<'_>, wanted: &mut Window<RowToCopy>) {
         let failures = Mutex::new(std::mem::take(&mut batch.failed));
         let shared = &*batch;
@@ -230,7 +232,7 @@ impl Joiner {
         (left, is_silent)
     }
 
-    /// Stores copies concurrently, so that they share fsyncs.
+    /// Stores fetched rows on this disk. They are written concurrently, so that they share fsyncs.
     async fn store(
         &self,
         batch: &Batch<'_>,
@@ -265,8 +267,8 @@ impl Joiner {
         batch.limiter.take(spent).await;
     }
 
-    /// Makes the replicas agree on each of the `open` rows. During a move, that takes a majority of both the old and the new
-    /// members, so these rows need not be copied afterwards.
+    /// Repairs the `open` rows, on whose values the old members may disagree. While a partition is moving, a repair writes to a
+    /// majority of both its old and its new members, so these rows need not be copied afterwards.
     async fn settle(&self, batch: &mut Batch<'_>, open: Vec<(RowKey, PartitionId)>) {
         let under_way = open
             .into_iter()
@@ -290,8 +292,8 @@ impl Joiner {
 
         for (partition, mended) in ended {
             match mended {
-                // Success includes the case that a full disk could not store the row. That disk must not block the move that
-                // may replace it.
+                // The repair counts as done even if a full disk could not store the row. Otherwise that disk could block the very
+                // move that replaces it.
                 Ok(_) => self.totals.lock().settled += 1,
                 Err(error) => batch.fail(partition, error.to_string()),
             }

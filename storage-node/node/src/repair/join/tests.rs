@@ -271,7 +271,7 @@ async fn a_new_member_copies_what_is_chosen_and_the_old_one_can_go() {
     let mut leaver = Leaver::new(Duration::ZERO);
     let joiner = cluster.joiner();
     let left = leaver.leave(cluster.disk(2), &layout, &joiner);
-    // The first member is away; the others are a majority, and have everything.
+    // Disk 2 may delete its data although node 0 is down, because the other two members are a majority and have every chunk.
     let (rows, chunks) = left.await.unwrap();
     assert!(rows >= 50 && chunks > 0, "{rows} {chunks}");
     assert_eq!(cluster.disk(2).left_behind(&layout), []);
@@ -296,7 +296,8 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
         };
         cluster.disk(2).submit_for_test(lost).await;
     }
-    // A row that only the lost replica holds never reached a majority. It must not reappear when that disk joins again.
+    // Let disk 2 rejoin as a new member. It must start empty, because a row that only it holds never reached a majority and must
+    // not reappear.
     let layout = cluster.take_in(
         2,
         moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]),
@@ -373,7 +374,7 @@ async fn with_a_minority_of_holders_nothing_is_copied_for_good() {
     assert_eq!(joined, BatchOutcome::Stuck);
     assert_eq!(cluster.disk(3).learning(&layout).len(), 8);
     assert!(cluster.disk(3).learning(&layout).iter().all(|one| {
-        // The new member has not taken over the old members' limits, so it does not vote.
+        // The new member has not learned from the old ones which outdated writes to refuse, so it does not vote yet.
         cluster.disk(3).must_adopt(one)
     }));
 }
@@ -385,7 +386,7 @@ async fn a_new_member_refuses_until_it_has_adopted_and_then_what_the_old_ones_mi
     fill(&cluster, 0..8).await;
     let key = row(&name(1));
     let partition = cluster.partition_of(&name(1));
-    // The old members promise a ballot; its Accept comes after the move, however long that takes.
+    // Have the old members promise a ballot. The write (Accept) with that ballot is delayed until after the move.
     let ballot = Ballot::last_at(cluster.coordinator.environment().tick());
     let claim = |epoch| Claim {
         epoch: Epoch(epoch),
@@ -499,7 +500,8 @@ pub(in crate::repair) fn rot_nines(folder: &std::path::Path) {
     assert_eq!(flipped, 1);
 }
 
-/// Every bucket that was ever removed leaves a generation on each disk, so the old members may need several pages to list them.
+/// Each disk keeps a generation counter for every bucket that was ever removed. A new member must receive them all, even if they
+/// take several pages to list.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_adopts_the_generations_of_very_many_buckets() {
     let cluster = Cluster::new().await;
@@ -541,7 +543,8 @@ async fn a_promise_far_ahead_is_not_handed_on() {
     }
 }
 
-/// If a majority has promised ballots far in the future, because they shared a wrong clock, a move must still finish now.
+/// If a majority shared a wrong clock, it has promised ballots far in the future. A partition must be able to move without
+/// waiting for that time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_does_not_wait_for_the_time_that_a_wrong_clock_has_shown() {
     let cluster = Cluster::new().await;

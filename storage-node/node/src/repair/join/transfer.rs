@@ -1,4 +1,5 @@
-//! Copies a set of rows or chunks (a window) from all disks that hold them at once. Each disk reads in the order of its log.
+//! Fetches a set of rows or chunks (a window) from all source disks in parallel. Each source reads in the order of its log, to
+//! avoid seeks.
 
 use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Joiner, LISTING_COST_BYTES, PIECE};
@@ -62,8 +63,8 @@ impl Joiner {
         }
     }
 
-    /// Asks a holder for the positions of its items in its log. The result may be incomplete or empty, which only makes the
-    /// copy slower.
+    /// Asks a source disk where in its log the wanted items are, so that they can be fetched in that order. The result may be
+    /// incomplete or empty, which only makes the transfer slower.
     async fn locate<T: Wanted>(
         &self,
         own: DiskId,

@@ -1,4 +1,4 @@
-//! Decides which holder delivers which of the rows or chunks that a new member wants, and in what order. Pure.
+//! Divides the rows or chunks that a new member has to fetch among the source disks (holders), and decides their order. No I/O.
 //!
 //! Each holder goes through the items in the order of its own log, and skips those that another holder has taken. Holders start
 //! at different places, so that each reads long consecutive runs, and a faster one delivers more.
@@ -13,14 +13,15 @@ pub(in crate::repair) struct Holder {
     pub(in crate::repair) disk: DiskId,
     pub(in crate::repair) node: NodeId,
 }
-/// Items in the order of a holder's log, each with its index in the window.
+/// Items that are fetched together from one source disk, in the order of its log. Each comes with its index in `Window::items`.
 pub(in crate::repair) type Stretch<T> = VecDeque<(usize, T)>;
 
 /// Something to copy.
 pub(in crate::repair) trait Wanted {
     /// The maximum number of items that are requested from a holder together, as one stretch.
     const STRETCH: usize = 1;
-    /// How many stretches are copied at the same time, across all holders. A larger memory limit multiplies this number.
+    /// How many groups of up to `STRETCH` items are fetched at the same time, across all source disks. A larger memory limit
+    /// multiplies this number.
     const AT_ONCE: usize = 4;
 
     fn name(&self) -> RecordName;
@@ -36,7 +37,8 @@ pub(in crate::repair) struct Window<T> {
 #[derive(Default)]
 struct Queue {
     ahead: VecDeque<usize>,
-    /// The items that this holder skipped because another had taken them. They are tried again if that holder fails to deliver.
+    /// The items that this source disk skipped because they were assigned to another. If the other fails to deliver them, this
+    /// one tries in the next round.
     skipped: Vec<usize>,
 }
 
@@ -62,7 +64,8 @@ impl<T: Wanted> Window<T> {
         self.bytes >= bytes_max
     }
 
-    /// Begins a round, and returns the holders that have anything left to try.
+    /// Puts skipped items that are still undelivered back into the source disks' queues. Returns the disks that have items left
+    /// to try.
     pub(super) fn next_round(&mut self) -> Vec<Holder> {
         self.queues.retain(|_, queue| {
             queue.ahead.extend(queue.skipped.drain(..));
@@ -72,7 +75,7 @@ impl<T: Wanted> Window<T> {
         self.queues.keys().copied().collect()
     }
 
-    /// The names of a holder's items, in their present order.
+    /// Returns the row keys or chunk ids of up to `limit` items in the queue of `holder`, after skipping the first `skip`.
     pub(super) fn names(&self, holder: Holder, skip: usize, limit: usize) -> Vec<RecordName> {
         let indexes = self.queues[&holder].ahead.iter().skip(skip).take(limit);
         let items = indexes.filter_map(|index| self.items[*index].as_ref());

@@ -133,9 +133,10 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// Returns a bit mask of the partition's leaves whose chunks must be checked one by one: this disk has chunks there, and
-    /// some member's checksum differs. A matching majority is not enough, because one of its copies may be damaged while a new
-    /// member has none.
+    /// Returns a bit mask of the leaves (subdivisions of the partition) whose chunks must be checked one by one. These are the
+    /// leaves in which this disk has chunks, and any member's checksum differs from this disk's.
+    ///
+    /// It is not enough that a majority matches: a chunk may be damaged on one of those members, and missing on the new member.
     async fn doubtful_leaves(&mut self, partition: PartitionId) -> u32 {
         let held = self.disk.engine().digest(partition).chunks;
         if held.is_empty() {

@@ -1,5 +1,6 @@
-//! Fills a new member of an erasure-coded partition with its piece of every chunk that any member lists. That includes chunks
-//! that no object refers to yet, because their writer may be about to commit.
+//! Fills a new member of an erasure-coded partition with its share of the data. For every chunk that any member lists, it stores
+//! the piece (a fragment or a whole copy) that belongs on it. That includes chunks that no object refers to yet, because their
+//! writer may be about to commit.
 
 use super::plan::{Step, has_heard_enough};
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
@@ -17,12 +18,12 @@ use ringfort_wire::message::{FindPiecesReply, LeafSet, RecordName, ScanChunksReq
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// The number of pieces in one page of a listing. A join buffers up to two pages per member.
+/// The number of pieces (fragments or whole chunks) in one page of a member's listing. Up to two pages per member are buffered.
 const PAGE: u16 = if cfg!(test) { 3 } else { 500 };
 /// The estimated memory for the description of one chunk.
 const INVENTORY_BYTES: usize = 3 << 10;
 
-/// One member's pieces, in the order of their ids.
+/// The pieces (fragments or whole chunks) that one member has listed so far, in the order of their ids.
 struct Listing {
     member: Replica,
     pieces: Vec<(ChunkRef, ChunkOwner)>,
@@ -39,16 +40,16 @@ enum ListingState {
     Ended,
 }
 
-/// Partitions whose moves must not end yet, each with its first error.
+/// The partitions that could not be copied completely, each with its first error. Their moves must not end yet.
 type Failures = Mutex<BTreeMap<PartitionId, String>>;
 
-/// A chunk of which this disk lacks a piece.
+/// An erasure-coded chunk for which this disk has yet to store its fragment or whole copy.
 struct ChunkToTake<'p> {
     partition: &'p PoolPartition<'p>,
     learning: &'p Learning,
     listed: Inventory<'p>,
-    /// The source piece whose position in its log decides when this chunk is fetched. The chunk's other pieces were written at
-    /// the same time, so their disks are read in a similar order.
+    /// The id of one of the fragments or whole copies to read. Chunks are fetched in the order of these on their source disk, to
+    /// avoid seeks. A chunk's other fragments were written at the same time, so their disks are read in a similar order.
     leading: ChunkId,
 }
 
@@ -67,8 +68,8 @@ fn note(failed: &Failures, partition: PartitionId, outcome: Result<(), String>) 
 }
 
 impl Rebuilder<'_> {
-    /// Stores this disk's pieces of the `learning` partitions. Returns the partitions that are still incomplete, each with the
-    /// reason. Even in those, it rebuilds as many chunks as it can.
+    /// Fills this disk with its fragments and whole copies for the erasure-coded partitions in `learning`. Returns the partitions
+    /// that are still incomplete, each with the reason. Even in those, it rebuilds as many chunks as it can.
     pub(crate) async fn join(
         &self,
         layout: &Layout,
@@ -101,7 +102,7 @@ impl Rebuilder<'_> {
                     };
                     note(failed, one.partition.id, taken);
                 }
-                // Give nothing back for another holder to try, because `take` has already tried all sources.
+                // Return no chunks to be retried on another disk, because `take` has already tried all sources.
                 (Stretch::new(), false)
             };
             taking.boxed()
@@ -258,7 +259,7 @@ impl Rebuilder<'_> {
     }
 }
 
-/// How far the slowest listing has got; `None` if none is open.
+/// Returns the chunk id that the slowest unfinished listing has reached, or `None` if all listings have ended.
 fn listed_by_all(listings: &[Listing]) -> Option<ChunkId> {
     let open = listings.iter().filter_map(|listing| match listing.state {
         ListingState::Open(after) => Some(after),
@@ -275,8 +276,8 @@ fn members_in(listings: &[Listing], state: fn(ListingState) -> bool) -> Vec<Repl
         .collect()
 }
 
-/// Removes and returns the chunks whose pieces all members have finished listing. A chunk's id sorts after the ids of its
-/// fragments, so a listing that has reached it has covered them all.
+/// Takes from `listings` the chunks that every member's listing has passed, and returns who holds what of each. A chunk's id
+/// sorts after the ids of its fragments, so a listing that has reached the chunk's id has covered all of them.
 fn take_listed<'p>(
     partition: &'p PoolPartition<'_>,
     listings: &mut [Listing],

@@ -1,7 +1,8 @@
-//! Checks whether a former member of an erasure-coded partition may delete its pieces, and sends the current members those that
-//! they lack.
+//! Checks whether a disk that has left an erasure-coded partition may delete its pieces (fragments and whole copies of chunks).
+//! It first sends the current members any pieces that they lack.
 //!
-//! The disk may have been out during the move, so its fragment may be the one that makes a chunk readable again.
+//! The disk may have been out of service while the partition moved, so it may hold the one fragment that makes a chunk readable
+//! again.
 
 use super::plan::{Survey, pool_slot};
 use super::rebuilder::{PoolPartition, Rebuilder};
@@ -17,14 +18,15 @@ use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
 
 impl Rebuilder<'_> {
-    /// Sends the members of a partition the pieces that they lack, and returns whether this disk may now delete all of its own.
+    /// Prepares to delete an erasure-coded partition that this disk has left, by sending the members the fragments and whole
+    /// copies that they lack. Returns whether the disk may now delete the partition's data.
     pub(crate) async fn hand_over(
         &self,
         layout: &Layout,
         id: PartitionId,
     ) -> Result<bool, EngineError> {
         let Some(partition) = PoolPartition::of(layout, id) else {
-            // The pool has been dropped.
+            // The partition no longer exists, because its pool (set of erasure-coded partitions) has been dropped.
             return Ok(true);
         };
 
@@ -43,8 +45,8 @@ impl Rebuilder<'_> {
                 let is_wanted = !survey.recipients(id.piece()).is_empty();
                 match self.release(&partition, id, &mut survey, &mut owners).await {
                     Ok(true) | Err(EngineError::Corrupt { .. }) => {}
-                    // A member does not answer, which will block most other chunks too. Stop early, because this disk cannot
-                    // copy new partitions until this check ends.
+                    // This piece must be kept because a member does not answer, and the same will apply to most other pieces.
+                    // Stop early, because this disk cannot copy new partitions until this check ends.
                     Ok(false) if survey.awaits_member() && !is_wanted => return Ok(false),
                     Ok(false) => may_delete = false,
                     Err(error) => return Err(error),
@@ -58,8 +60,9 @@ impl Rebuilder<'_> {
         }
     }
 
-    /// Returns a bit mask of the leaves whose chunks must be checked one by one: the members' checksums disagree there, or no
-    /// member's matches this disk's. Returns `None` if a member does not answer.
+    /// Returns a bit mask of the leaves (subdivisions of the partition) whose chunks must be checked one by one. A leaf is
+    /// included if the members' checksums disagree with each other, or if none equals this disk's. Returns `None` if a member
+    /// does not answer.
     async fn doubtful_leaves(&self, partition: &PoolPartition<'_>) -> Option<u32> {
         let mut members = Vec::new();
         for slot in partition.slots.wanted() {
@@ -81,7 +84,7 @@ impl Rebuilder<'_> {
         Some(unmatched | differing)
     }
 
-    /// Sends a piece to the members that need it, and returns whether it may be deleted here.
+    /// Sends a fragment or whole copy of a chunk to the members that need it, and returns whether this disk may now delete it.
     async fn release(
         &self,
         partition: &PoolPartition<'_>,
@@ -100,8 +103,8 @@ impl Rebuilder<'_> {
         let Some(facts) = engine.chunk_facts(id).await? else {
             return Ok(true);
         };
-        // Drop an unreferenced piece only if no member has any piece of the chunk. Otherwise its write may still be in
-        // progress, which only garbage collection can rule out.
+        // If nothing refers to the chunk and no member has any part of it, it can be deleted. If a member does have a part, the
+        // chunk's write may still be in progress, which only garbage collection can rule out.
         if survey.held.is_empty() && owners.is_wanted(id, &facts.owner).await == Some(false) {
             return Ok(true);
         }

@@ -1,8 +1,8 @@
-//! Repair in pools, whose chunks are erasure coded.
+//! Repairs chunks in pools, which are sets of erasure-coded partitions.
 //!
-//! `plan` decides what to do about one chunk, given the pieces that the members hold, and `rebuilder` carries that out. Three
-//! jobs use them: `queue` repairs the chunks that were found missing or damaged, `join` fills a new member, and `leave` empties
-//! a former one.
+//! `plan` decides what to do about one chunk, given the pieces (fragments and whole copies) that the members hold, and
+//! `rebuilder` carries that out. Three jobs use them: `queue` repairs the chunks that were found missing or damaged, `join` fills
+//! a new member, and `leave` empties a former one.
 
 mod join;
 mod leave;

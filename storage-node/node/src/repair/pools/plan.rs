@@ -11,10 +11,11 @@ use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::{Held, Slot, Slots};
 
-/// A member, and a piece of the chunk that it holds.
+/// A member of the partition, and a piece (fragment or whole copy) of the chunk that this member holds.
 pub(super) type Source = (Replica, Piece);
 
-/// What the members of a partition hold of one chunk, all in the same epoch.
+/// Which members of a partition hold which pieces (fragments or whole copies) of one chunk. All replies are from the same epoch
+/// (version of the partition's membership).
 pub(super) struct Survey<'a> {
     pub(super) slots: &'a Slots,
     pub(super) partition: PartitionId,
@@ -35,7 +36,7 @@ pub(super) enum Step {
     Done,
     /// The members that answered have too few pieces, but one that did not answer may have more.
     Wait,
-    /// Too few pieces are left to rebuild the chunk. They are kept, because a disk that is out may return with more.
+    /// Too few pieces are left to rebuild the chunk. They are kept, because a disk that is out of service may return with more.
     Skip,
 }
 
@@ -68,13 +69,14 @@ impl Survey<'_> {
         fatal.saturating_sub(1)
     }
 
-    /// Whether every member, old or new, holds its own piece. Only then may surplus pieces be deleted.
+    /// Whether every member holds the piece (fragment or whole copy) of the chunk that belongs on it. During a move, this
+    /// includes both old and new members. Only then may any extra pieces be deleted.
     pub(super) fn is_complete(&self) -> bool {
         self.lacking().next().is_none()
     }
 
-    /// Returns the other members that have work to do: those that lack their piece or, if none does, those that have surplus
-    /// pieces to delete.
+    /// Returns the other members that should be told to repair this chunk. These are the members that lack their piece (fragment
+    /// or whole copy). If no member does, they are the members that have extra pieces to delete.
     pub(super) fn to_notify(&self, own: Replica) -> Vec<Replica> {
         let has_work = |slot: &&Slot| {
             let home = self.piece_for(slot);
@@ -104,15 +106,16 @@ impl Survey<'_> {
             .collect()
     }
 
-    /// Whether a former member may delete its `piece`. It may if the members store the chunk as safely as a new write requires.
-    /// It also may if the chunk is beyond repair and a member has the same piece.
+    /// Whether a disk that has left the partition may delete its `piece` of the chunk. It may if the members hold enough pieces
+    /// for a new write to be acknowledged. It also may if the chunk is beyond repair and a member has the same piece.
     pub(super) fn may_release(&self, piece: Piece) -> bool {
         let is_kept = self.held.iter().any(|(_, held)| *held == piece);
         self.is_stored() || is_kept && !self.is_readable() && !self.awaits_member()
     }
 
-    /// Returns the pieces to read in order to make a whole copy of the chunk. Returns `None` if the chunk is already as safe as
-    /// a new write requires, if a member has yet to answer, or if too few pieces are left.
+    /// Returns the pieces to read in order to make an extra whole copy of the chunk. Returns `None` if no such copy is needed,
+    /// because the members hold enough pieces for a write to be acknowledged. Also returns `None` if a member has yet to answer,
+    /// or too few pieces are left.
     pub(super) fn sources_of_whole_copy(&self) -> Option<Vec<Source>> {
         if self.is_stored() || self.awaits_member() {
             return None;
@@ -134,7 +137,7 @@ impl Survey<'_> {
         takers
     }
 
-    /// Whether a member from before any current move has not answered, although the cluster still counts on it.
+    /// Whether a member that is still in service has not answered. During a move, only the old members count.
     pub(super) fn awaits_member(&self) -> bool {
         self.slots
             .old()
@@ -142,8 +145,10 @@ impl Survey<'_> {
             .any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
     }
 
-    /// Returns the whole copy that a new member must store besides its own piece, if any. That is needed while the chunk's
-    /// safety depends on whole copies, because the member that it replaces may be about to delete one.
+    /// Returns the whole copy that the new member `own` must store in addition to its fragment, if any.
+    ///
+    /// A chunk with too few fragments is protected by whole copies instead. The member that is being replaced may be about to
+    /// delete one of those, so the new member needs its own.
     fn stand_in(&self, own: Replica) -> Option<Piece> {
         let (_, piece) = self.wholes().next()?;
         let is_new = self.slots.old().iter().all(|slot| slot.replica != own);
@@ -162,7 +167,8 @@ impl Survey<'_> {
             .map(<[_]>::to_vec)
     }
 
-    /// The members that are not known to hold their piece, each with that piece.
+    /// Returns each member that is not known to hold the piece (fragment or whole copy) that belongs on it, together with that
+    /// piece.
     fn lacking(&self) -> impl Iterator<Item = Source> {
         let homes = self
             .slots
@@ -205,10 +211,11 @@ impl Survey<'_> {
     }
 }
 
-/// Whether enough old members have listed their pieces for a new member to know every chunk that the move puts at risk. Members
-/// in `listed` have answered, those in `silent` have not, and the rest have lost their replicas.
+/// Whether enough old members have listed their data for a new member to know every chunk that it has to rebuild. Members in
+/// `listed` have answered, those in `silent` have not, and the rest have lost their replicas.
 ///
-/// A chunk may exist only as two whole copies. So a member that is about to leave must have answered, unless all others have.
+/// A chunk may exist only as two whole copies, one of them on the member that is leaving. So that member must have answered,
+/// unless all others have.
 pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
     let heard = slots
         .old()

@@ -28,7 +28,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// lack very many chunks.
 const SURVEY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
-/// This disk's place in a chunk's partition.
+/// An erasure-coded partition, with this disk's identity and position among its members.
 struct PoolMembership<'a> {
     partition: PoolPartition<'a>,
     own: Replica,
@@ -105,8 +105,9 @@ impl Rebuilder<'_> {
         self.disk.rebuilds().rank(chunk, survey.redundancy());
     }
 
-    /// Rebuilds this disk's piece of a chunk, and deletes its surplus pieces. If too few fragments are left, returns the
-    /// chunk's owner and leaves the chunk queued.
+    /// Rebuilds this disk's fragment or copy of a chunk, and deletes any that do not belong here. If too few fragments are left,
+    /// the chunk stays queued, and this returns the write or upload that stored it, so that the caller can check whether an
+    /// object needs it.
     async fn repair(&self, layout: &Layout, chunk: PieceId) -> Option<ChunkOwner> {
         let member = self.membership_or_dequeue(layout, chunk)?;
         let mut inventory = self.survey(&member.partition, chunk).await;
@@ -154,7 +155,8 @@ impl Rebuilder<'_> {
             self.joiner.totals.lock().pools.trimmed += trimmed;
         }
         if let Some((piece, owner)) = inventory.described.values().next() {
-            // Notify the other members that have work to do. If a message is lost, a sweep finds that work later.
+            // Notify the other members that have work to do. If a message is lost, the next comparison of the replicas (sweep)
+            // finds that work.
             let hints = survey.to_notify(own).into_iter().map(|to| {
                 let chunks = vec![(to, *piece, owner.clone())];
                 self.ask(partition, to, NoteChunksRequest { chunks })
@@ -164,7 +166,7 @@ impl Rebuilder<'_> {
         Ok(())
     }
 
-    /// Returns this disk's place in a chunk's partition. If the disk has nothing left to do for the chunk, removes the chunk
+    /// Returns this disk's membership in a chunk's partition. If the disk has nothing left to do for the chunk, removes the chunk
     /// from the queue and returns `None`.
     fn membership_or_dequeue<'l>(
         &self,

@@ -1,4 +1,5 @@
-//! Asks the members of an erasure-coded partition which pieces of a chunk they hold, and makes the pieces that this disk lacks.
+//! Asks the members of an erasure-coded partition which pieces (fragments or whole copies) of a chunk they hold, and makes the
+//! pieces that this disk lacks.
 
 use super::plan::{Source, Step, Survey};
 use crate::repair::Joiner;
@@ -40,7 +41,7 @@ pub struct RebuildTotals {
     pub fragments: u64,
     /// Bytes fetched to rebuild or copy pieces.
     pub bytes_read: u64,
-    /// Whole copies and misplaced fragments that were deleted.
+    /// The number of whole copies and misplaced fragments that were deleted because every member had its own piece of the chunk.
     pub trimmed: u64,
     /// How often an object's chunk had too few fragments to be rebuilt.
     pub unrecoverable: u64,
@@ -97,7 +98,7 @@ impl<'a> Inventory<'a> {
     }
 }
 
-/// Why a disk still lacks a piece.
+/// Why a disk could not rebuild its fragment or copy of a chunk.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RebuildError {
     #[error("too few fragments are left")]
@@ -116,7 +117,7 @@ enum FetchError {
     Unknown,
 }
 
-/// Repairs the pieces of one disk.
+/// Rebuilds the fragments and whole copies of erasure-coded chunks that one disk lacks.
 pub(crate) struct Rebuilder<'a> {
     pub(super) joiner: &'a Joiner,
     pub(super) disk: &'a DiskReplica,

@@ -1,9 +1,8 @@
-//! Protects an erasure-coded chunk whose piece this disk has no room for. If the chunk is less safe than a new write must be,
-//! the disk sends whole copies to other members.
+//! Protects an erasure-coded chunk when this disk is too full to store its fragment. If the chunk has less redundancy than a new
+//! write requires, the disk sends whole copies of it to other members.
 //!
-//! That happens when a write skipped this full disk, and another member is later lost for good. A chunk that lacks only the
-//! pieces of lost members gets no copies: that applies to every chunk of the partition, so the copies would fill the other
-//! disks.
+//! That happens when a write skipped this full disk, and another member is later lost for good. The loss of a member alone is no
+//! reason for whole copies. It affects every chunk of the partition, so the copies would fill the other disks.
 
 use super::plan::Source;
 use super::rebuilder::{Inventory, PoolPartition, Rebuilder};
@@ -19,8 +18,8 @@ use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 
 impl Rebuilder<'_> {
-    /// Sends whole copies of a chunk to other members, if it has too little redundancy. Returns whether the members had to be
-    /// asked about the chunk.
+    /// Sends whole copies of a chunk to other members, if it has too little redundancy. Returns whether any requests were sent,
+    /// in which case the caller waits longer before it tries again.
     #[boxed]
     pub(super) async fn add_whole_copies(
         &self,
@@ -28,8 +27,8 @@ impl Rebuilder<'_> {
         id: PieceId,
     ) -> bool {
         let slots = &partition.slots;
-        // Copies are needed only if a member is lost and is not being replaced. A replacement rebuilds the lost piece, which
-        // takes less space.
+        // Whole copies are needed only if a member is lost and is not being replaced. A replacement would rebuild the lost
+        // fragment, which takes less space than a whole copy.
         if slots.is_joint() || slots.old().iter().all(|slot| slot.takes_part) {
             return false;
         }
@@ -63,8 +62,8 @@ impl Rebuilder<'_> {
         true
     }
 
-    /// Reads a whole chunk from `sources`, decoding them if they are fragments. Returns `None` if it cannot be read now, or if
-    /// it has to be decoded and no object refers to it.
+    /// Reads a whole chunk from `sources`, decoding them if they are fragments. Returns `None` if the chunk cannot be read now.
+    /// For fragments, also returns `None` if no object refers to the chunk, because only the object records the chunk's digest.
     async fn read_whole(
         &self,
         partition: &PoolPartition<'_>,
@@ -96,7 +95,7 @@ impl Rebuilder<'_> {
     }
 }
 
-/// A chunk's bytes, from k of its fragments.
+/// Reassembles a chunk's bytes from any `code.k()` of its fragments.
 fn decode(code: Code, fragments: &[Fragment]) -> Result<Payload, CodingError> {
     let mut data = Vec::new();
     for index in code.indexes().take(code.k()) {

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Stores what an unfinished write leaves behind: a chunk whose id and data repeat this byte.
+/// Stores a chunk that no object refers to, as an unfinished write would. Every byte of its id and data is `byte`.
 async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
     let (id, data) = (ChunkId([byte; 16]), Bytes::from(vec![byte; 5_000]));
     let partition = PartitionId(0);

@@ -1,4 +1,4 @@
-//! When each disk is scrubbed, and the status of the passes. Pure: the caller supplies the time.
+//! Decides when each disk is scrubbed, and tracks the status of the passes. No I/O: the caller supplies the time.
 //!
 //! A pass that an operator requests (an *order*) replaces the disk's current pass. State that must survive a restart
 //! ([`SavedScrubState`]) is stored on the disk itself.
@@ -22,7 +22,8 @@ pub(crate) struct UnderWay {
     pub(crate) until: u64,
     /// The rate limit in bytes per second; 0 lets the node choose.
     pub(crate) bytes_per_s: u64,
-    /// The damaged segments that have to be emptied, each with a count of damaged ranges in it that held no live data.
+    /// The damaged segments that have to be emptied. Each entry has a segment's number, and a count of damaged ranges that held
+    /// no live data. Those ranges count as repaired once the segment is removed.
     pub(crate) bad_segments: Vec<(u64, u64)>,
 }
 
@@ -38,7 +39,7 @@ impl UnderWay {
 /// The state that is saved on the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SavedScrubState {
-    /// The number of the last pass begun or ordered.
+    /// The number of the latest pass that has begun, or that an operator has requested.
     pub(crate) number: u64,
     pub(crate) last: Option<ScrubPass>,
     /// A scheduled pass that was interrupted.
@@ -65,12 +66,12 @@ struct Entry {
     next_ms: u64,
 }
 
-/// What to do now.
+/// What a disk's scrub job should do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NextAction {
     /// Start or resume this pass.
     Run(Box<UnderWay>),
-    /// Wait this many milliseconds.
+    /// No pass is due. Holds the milliseconds until the next one is.
     Wait(u64),
 }
 
@@ -84,7 +85,8 @@ impl ScrubBoard {
     /// Loads a disk's saved state. Must be the first call for that disk.
     pub(crate) fn load_saved(&mut self, disk: DiskId, kept: SavedScrubState, every_ms: u64) {
         let entry = self.disks.entry(disk).or_default();
-        // The list of records that the last pass could not repair was only in memory. If there were any, scrub again at once.
+        // If the last pass left damaged records unrepaired, scrub again at once to find them. Their list was only in memory, so
+        // the restart has lost it.
         let has_left_rot = |last: &ScrubPass| {
             let counts = last.counts;
             last.is_mending
@@ -97,7 +99,7 @@ impl ScrubBoard {
         entry.kept = kept;
     }
 
-    /// Orders a pass, and returns its number.
+    /// Records an operator's request for a pass, and returns the number that the pass will have.
     pub(crate) fn order(&mut self, disk: DiskId, bytes_per_s: u64, is_mending: bool) -> u64 {
         let entry = self.disks.entry(disk).or_default();
         entry.kept.number += 1;
@@ -110,7 +112,7 @@ impl ScrubBoard {
         number
     }
 
-    /// What a disk should do at this time.
+    /// Returns the pass that a disk should start or resume now, or how long to wait for the next one.
     pub(crate) fn next(&mut self, disk: DiskId, now_ms: u64) -> NextAction {
         let entry = self.disks.entry(disk).or_default();
         if let Some(order) = entry.order.take() {
@@ -136,7 +138,7 @@ impl ScrubBoard {
             return NextAction::Run(Box::new(pass));
         }
 
-        // A pass that is dated in the future was made while the clock was wrong, and must not put the next one off.
+        // If the last pass is dated in the future, the clock was wrong then. Start a pass now, instead of waiting for that date.
         let last = entry.kept.last.as_ref();
         let is_misdated = last.is_some_and(|it| it.started_ms > now_ms.saturating_add(AGAIN_MS));
         if entry.next_ms > now_ms && !is_misdated {
@@ -195,7 +197,7 @@ impl ScrubBoard {
             None => pass.started_ms,
             Some(_) => pass.ended_ms,
         };
-        // A pass that only checks does not postpone the next one that repairs.
+        // Only a pass that repairs damage resets the schedule. A check-only pass does not.
         if pass.is_mending {
             entry.next_ms = from.saturating_add(until_next);
         }
@@ -310,7 +312,7 @@ mod tests {
         assert_eq!((shown[0].total.records, &shown[0].last), (9, &None));
         assert_eq!(shown[0].current.as_ref(), Some(&ordered.pass));
         board.end(ONE, ordered.pass, EVERY);
-        // That pass only checked, so one that repairs is still due.
+        // The requested pass was check-only, so the scheduled pass, which also repairs, is still due.
         assert!(run(board.next(ONE, 103)).pass.is_mending);
     }
 

@@ -1,12 +1,12 @@
 //! Tracks the damaged records that a scrub has found, until they are repaired.
 //!
 //! Partition metadata and rows without an inline body are rewritten from the index. A row with an inline body is written again
-//! through all replicas, with the body from one that can read it. A chunk is fetched from another replica
-//! (`replica/missing.rs`). The damaged record becomes garbage as soon as the index points to its replacement.
+//! through all replicas, with the body from one that can read it. A chunk is fetched from another replica (`replica/missing.rs`).
+//! The damaged record becomes garbage as soon as the index points to its replacement.
 //!
-//! This damage never costs the disk its vote, because the index still holds every value and limit that voting depends on. A
-//! body or chunk that no other replica has stays damaged, and is counted as unrepaired. One unreadable object is better than a
-//! partition with one vote fewer.
+//! Despite such damage, the disk remains a voting replica, because the index still holds everything that voting depends on. A
+//! body or chunk that no other replica has stays damaged, and is counted as unrepaired. That leaves one object unreadable,
+//! whereas retiring the replica would weaken the whole partition.
 
 use crate::repair::losses::report_suspicion;
 use crate::replica::DiskReplica;
@@ -67,8 +67,8 @@ impl PendingRepairs {
         self.open.iter().filter(is_hopeless).collect()
     }
 
-    /// Queues the chunks without another copy for repair again. If one belongs to a multipart upload that has since been
-    /// completed, it must now be reported as lost.
+    /// Queues the damaged chunks that no other disk has for repair again. Repair reports such a chunk as lost only if an object
+    /// needs it, and that can change: the chunk's multipart upload may have been completed since.
     pub(super) fn judge_again(&self, disk: &DiskReplica) {
         for rotten in self.unrecoverable(disk) {
             if let CorruptRecord::Chunk { id } = &rotten.record {
@@ -77,8 +77,8 @@ impl PendingRepairs {
         }
     }
 
-    /// Reports the rows whose inline bodies could not be repaired to the damage log. Lost chunks are reported by their repair
-    /// queues instead.
+    /// Tells the cluster's damage log about each row whose inline body could not be repaired. Lost chunks are reported by their
+    /// repair queues instead.
     pub(super) fn report_rows(&self, coordinator: &Coordinator) {
         for rotten in &self.open {
             if let CorruptRecord::Row {
@@ -115,7 +115,8 @@ impl PendingRepairs {
             match &rotten.record {
                 CorruptRecord::Chunk { id } => disk.note_rotten_chunk(*id),
                 CorruptRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
-                // The engine no longer has this fact in memory, so its record is not needed any more.
+                // This record held metadata, such as a partition's epoch. The engine no longer has that value in memory, so the
+                // record is not needed any more.
                 CorruptRecord::Fact => {}
             }
         }
@@ -160,8 +161,9 @@ impl PendingRepairs {
     }
 }
 
-/// Describes the `left` unrepaired places to the operator. `unrecoverable` of them are chunks without another copy. `pinned` of
-/// them hold no live data, but cannot be removed because they share a segment with such a chunk.
+/// Returns a message for the operator about unrepaired damage. `left` is the total number of damaged places. Of those,
+/// `unrecoverable` are chunks that no other disk has. Another `pinned` hold no live data, but cannot be removed because they
+/// share a segment with such a chunk.
 pub(super) fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let mut text = format!("{left} damaged places could not be repaired yet");
     if unrecoverable > 0 {

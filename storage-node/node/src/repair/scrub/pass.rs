@@ -1,4 +1,4 @@
-//! One scrub of one disk: it checks the log's segments, the anchor file and the index.
+//! One scrub of one disk: it checks the log's segments, the anchor (a small file of the disk's metadata) and the index.
 
 use super::Scrubber;
 use super::board::UnderWay;
@@ -33,7 +33,7 @@ pub(super) enum PassEnd {
 pub(super) struct Pass<'a> {
     pub(super) scrubber: &'a Scrubber<'a>,
     pub(super) disk: &'a DiskReplica,
-    /// Bytes per second.
+    /// The read rate of this pass, in bytes per second.
     pub(super) rate: u64,
     pub(super) limiter: RateLimiter,
     pub(super) mending: PendingRepairs,
@@ -79,8 +79,8 @@ impl Pass<'_> {
 
         if let Some(why) = doubt {
             self.under_way.pass.trouble = Some(if self.is_mending() {
-                // Do this last, because it closes the disk for writes. The segments must be repaired first, since the next
-                // start rebuilds the index from them.
+                // Mark the index as damaged last, because the disk accepts no writes afterwards. The segments must be repaired
+                // before that, since the next start rebuilds the index from them.
                 self.engine().doubt_index(&why);
                 format!("the index may be damaged, and the next start rebuilds it: {why}")
             } else {
@@ -104,7 +104,7 @@ impl Pass<'_> {
         board.show(self.disk.id(), &self.under_way.pass);
     }
 
-    /// Waits until the rate limit and the disk's time budget allow for this many bytes.
+    /// Waits until the pass may continue after reading or copying `bytes`, given its rate limit and its share of the disk's time.
     async fn pace(&self, bytes: u64) {
         self.engine().note_use();
         ringfort_engine::budget::next_turn().await;
@@ -181,13 +181,14 @@ impl Pass<'_> {
         Ok(PassEnd::Finished)
     }
 
-    /// Whether all damage found so far is repaired. Only then may the position be saved, because a restart forgets the damage.
+    /// Whether all damage found so far is repaired. Only then may the pass save its position: the list of damage is only in
+    /// memory, so a pass that resumed after a restart would skip it.
     fn is_all_repaired(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }
 
-    /// Handles ranges of a segment that cannot be parsed. Any live records that the index places there are treated as damaged.
-    /// A range without live records is counted separately, and counts as repaired once its segment is removed.
+    /// Handles ranges of a segment that cannot be parsed. If the index points to records in such a range, they are treated as
+    /// damaged. A range without live records is counted separately, and counts as repaired once its segment is removed.
     async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
@@ -232,10 +233,10 @@ impl Pass<'_> {
 
     /// Walks the index to check it, and returns a description of any damage that was not repaired.
     ///
-    /// `is_scanned` says that the index file has already passed a sequential check. The walk then only verifies the sums as
-    /// well, and costs a seek per page, so it stops as soon as clients are active.
+    /// If `is_scanned` is set, the blocks of the index file have already been verified in file order. The walk then adds only a
+    /// check of the index's sums, at the cost of a seek per page, so it is abandoned as soon as clients are active.
     async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
-        // Walk at the full rate even in a slow pass, because the walk holds a snapshot of the index.
+        // Walk at the full rate even in a slow pass, so that the walk's snapshot of the index is released soon.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
         let clients = async {
             while !self.scrubber.coordinator.clients().are_active() {
@@ -309,8 +310,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Empties and removes the segments that contain unidentifiable bytes, so that no later start runs into them. Returns
-    /// how many such places stay because their segment also holds a damaged chunk that no other disk has.
+    /// Empties and removes the segments that contain unparseable ranges, so that no later start runs into them. A segment has to
+    /// stay if it also holds a damaged chunk that no other disk has. Returns the number of ranges that stay for that reason.
     async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
         /// Give up on emptying the segments after this many steps of compaction without progress.
@@ -318,7 +319,8 @@ impl Pass<'_> {
 
         let counts = self.under_way.pass.counts;
         if counts.found() > 0 {
-            // Make log replay start after the damage, whatever happens to the segments.
+            // Write a checkpoint, so that the next start does not replay the damaged part of the log even if its segments cannot
+            // be removed.
             self.engine().checkpoint().await?;
         }
 
@@ -332,7 +334,8 @@ impl Pass<'_> {
                 .engine()
                 .compact_once(self.piece_bytes(PIECE_BYTES))
                 .await?;
-            // A step that only carries a segment's deletion records forward reports no bytes, so check `has_more` too.
+            // Check `has_more` too, because a step that only copies a segment's deletion records reports zero bytes despite
+            // making progress.
             let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
             idle = if is_busy { 0 } else { idle + 1 };
             self.show();

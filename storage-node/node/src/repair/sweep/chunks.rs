@@ -15,7 +15,8 @@ use ringfort_wire::message::{ChangeCountsRequest, NoteChunksRequest, ScanChunksR
 use std::collections::hash_map::{Entry, HashMap};
 
 impl Sweeper {
-    /// Scans the chunks of the differing leaves, and has each side fetch those that it lacks and should have.
+    /// Lists the chunks of both replicas where their checksums differ. Tells each replica to fetch the chunks that it lacks, if
+    /// they are still needed.
     pub(super) async fn mend_chunks(
         &self,
         disk: &DiskReplica,
@@ -34,7 +35,8 @@ impl Sweeper {
         let mut diff = Diff::new();
         let mut my_after: Option<ChunkId> = None;
         let mut their_after: Option<ChunkId> = None;
-        // A chunk whose body is still being written is not referenced yet; the writer's hints and the next sweep handle it.
+        // Only chunks that are still needed get repaired. That skips the chunks of a write in progress, which no object refers to
+        // yet. If a replica misses one of those, the writer tells it, or the next sweep finds it.
         let mut owners = OwnerCache::new(&self.coordinator, disk);
         while !diff.is_done() {
             let is_mine = diff.wants_mine();
@@ -86,8 +88,10 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Removes from `differing` the leaves that hold only surplus pieces, in partitions where a member is down. Those pieces
-    /// cannot be deleted until the member returns, and every write adds another, so scanning them would be wasted work.
+    /// Skips pointless work in erasure-coded partitions that have a member down, by removing it from `differing`.
+    ///
+    /// Some leaves (subdivisions of a partition) hold only temporary extra copies of chunks, which a sweep would try to delete.
+    /// They cannot be deleted until the member returns, and every write adds another, so those leaves are not scanned.
     pub(super) async fn postpone_trims(
         &self,
         layout: &Layout,
@@ -150,7 +154,8 @@ impl Sweeper {
     }
 }
 
-/// A chunk that one side lacks, or of which this disk holds a surplus piece.
+/// A chunk that needs repair: one of the two replicas lacks it, or this disk holds a fragment or copy of it that does not belong
+/// here.
 struct ChunkDifference {
     chunk: ChunkRef,
     owner: ChunkOwner,
@@ -172,13 +177,13 @@ impl ChunkDifference {
     }
 }
 
-/// What a listed chunk or piece means for a comparison.
+/// How a comparison of two replicas treats a chunk or fragment that one of them has listed.
 enum ListedChunk {
-    /// Both replicas should hold the chunk with this id, or their own pieces of it.
+    /// Both replicas should hold the chunk with this id. If it is erasure-coded, each should hold its own fragment of it.
     Shared(ChunkId),
     /// This disk holds a piece that does not belong on it.
     Surplus,
-    /// The piece is checked when another pair of members is compared.
+    /// This comparison ignores the item. It is checked when another pair of members is compared.
     Unrelated,
 }
 
@@ -201,7 +206,7 @@ fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> ListedChunk {
     }
 }
 
-/// The chunks that their owners still refer to.
+/// Returns the chunks in `lacking` that an object, an open upload or a download still needs. Counts the others in `report`.
 async fn still_named(
     lacking: Vec<ChunkDifference>,
     owners: &mut OwnerCache<'_>,

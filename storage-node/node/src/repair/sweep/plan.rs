@@ -1,10 +1,10 @@
-//! Decides what a disk compares in a sweep, and with whom. Pure.
+//! Decides what a disk compares in a sweep, and with which other disks. No I/O.
 //!
-//! In each partition, a disk compares itself with the next member in the layout, so the comparisons form a ring. Every
-//! difference is then found by some member, and if one of three disks is down, the other two still compare.
+//! In each partition, a disk compares itself with the next member in the layout, so the comparisons form a ring. Every difference
+//! is then found by some member, and if one of three disks is down, the other two still compare.
 //!
-//! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of partitions,
-//! and a sweep skips a stripe if it was equal and neither count has moved since.
+//! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of
+//! partitions, and a sweep skips a stripe if it was equal and neither count has changed since.
 
 use crate::replica::PoolSlot;
 use ringfort_ring::control::place;
@@ -21,7 +21,8 @@ pub(super) struct Pair {
     pub(super) epoch: Epoch,
     pub(super) mine: Replica,
     pub(super) theirs: Replica,
-    /// For an erasure-coded partition, the slots of `mine` and of `theirs`.
+    /// For an erasure-coded partition, the positions of `mine` and `theirs` among its members, which determine the fragments that
+    /// they store.
     pub(super) slots: Option<(PoolSlot, PoolSlot)>,
 }
 
@@ -46,8 +47,8 @@ struct Stripe {
     equal_at: Option<Stamp>,
 }
 
-/// The start-up id and change count of each of two disks, for one stripe (group of partitions). It changes whenever that stripe
-/// changes on either disk.
+/// The version of one stripe (group of partitions) on two disks. For each disk, it has the id of the disk's current start and its
+/// count of changes to the stripe. While the stamp stays the same, neither disk has changed the stripe.
 type Stamp = [(BootId, u64); 2];
 
 /// The change counts of two disks. They must be read before the comparison, so that a write during it counts as a later change.
@@ -85,7 +86,8 @@ impl Neighbour {
         self.stripes.values().map(|it| it.partitions.len()).sum()
     }
 
-    /// The pairs that may differ, in the order of their partitions.
+    /// Returns the pairs of replicas to compare, in partition order. Omits those that were equal last time and have not changed
+    /// since.
     pub(super) fn due(&self, layout: &Layout, counts: &Counts) -> Vec<Pair> {
         let mut partitions: Vec<PartitionId> = Vec::new();
         for (number, stripe) in &self.stripes {
@@ -116,7 +118,7 @@ impl Neighbour {
     }
 }
 
-/// A disk's partitions, grouped by the member that follows it in each.
+/// Groups a disk's partitions by the disk that it compares them with, which is the next member in each partition's list.
 fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Neighbour> {
     let mut found = BTreeMap::new();
     let index = layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
@@ -157,8 +159,11 @@ fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pai
     })
 }
 
-/// Returns the member on the disk with index `disk`, and the next member, with which it compares. New members come last in the
-/// ring, and are not compared because they are still copying. So during a move, the last old member may have no partner.
+/// Returns the two members of a partition that `disk` (an index in the layout) compares: itself and the next member, wrapping
+/// around.
+///
+/// During a move, the new members come last, and are not compared because they are still copying. So the last old member may have
+/// no partner, and gets `None`.
 fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
     let settled = row.deciders();
     let at = settled.iter().position(|member| member.disk == disk)?;
@@ -193,7 +198,7 @@ mod tests {
             })
         };
         assert_eq!(moving(&[1, 2], &[3]), [Some(1), Some(2), None, None]);
-        // A disk that joins again is a new member.
+        // Disk 0 rejoins the partition here, which counts as adding a new member. So disk 2, the last old member, has no partner.
         assert_eq!(moving(&[1, 2], &[0]), [Some(1), Some(2), None, None]);
         assert_eq!(moving(&[1], &[]), [Some(1), Some(2), Some(0), None]);
     }

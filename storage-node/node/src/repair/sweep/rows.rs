@@ -13,7 +13,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::ScanRowsRequest;
 
 impl Sweeper {
-    /// Scans the differing leaves on both sides, and repairs the rows that differ.
+    /// Lists the rows of both replicas where their checksums differ, and repairs the rows that are not the same on both.
     pub(super) async fn mend_rows(
         &self,
         disk: &DiskReplica,
@@ -44,7 +44,8 @@ impl Sweeper {
                 self.ask(node, request).await?
             };
             if !reply.refused.is_empty() {
-                // The layout has changed. Stop, because the rows of a refused partition would look as if they were missing.
+                // A disk has refused to list a partition, because the layout has changed. Stop, or all rows of that partition
+                // would look missing.
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
 

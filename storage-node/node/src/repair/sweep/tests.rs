@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
-//! Sweeps of one disk against a real neighbour: what they find, and what they ask for.
+//! Tests sweeps, in which one disk compares its partitions with another: which differences they find, and which requests they
+//! send.
 
 use super::*;
 use crate::repair::SweepBoard;
@@ -124,7 +125,8 @@ impl Rig {
         self.link.cluster.disk(index).clone()
     }
 
-    /// Returns how many digests the first comparison asked for, and how many partitions differ.
+    /// Runs one sweep. Returns the number of partitions whose checksums it first requested, and the number of partitions that
+    /// differ.
     async fn sweep(&mut self, fault: Option<Fault>) -> (usize, u64) {
         *self.link.fault.lock() = fault;
         let sweeper = Sweeper {

@@ -57,7 +57,7 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
     };
     let accepted = rig.replica.accept(request, Payload::new()).await;
     assert_eq!(accepted.unwrap(), AcceptReply::Accepted);
-    // The chunk list may be queued only after the Accept is acknowledged, so wait for it.
+    // Wait until the replica has queued the object's chunk list to be read. That may happen after it has acknowledged the write.
     for _ in 0..100_000 {
         if rig.replica.inner.missing.lists_waiting() > 0 {
             break;
@@ -171,7 +171,7 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
         from: 6,
         len: 2,
     };
-    // The chunk is not encrypted, so it must not be served by the request that may bypass TLS.
+    // `fetch_sealed_chunk` is for encrypted chunks, and its reply may bypass TLS. So it must not return this unencrypted chunk.
     let sealed = rig.replica.fetch_sealed_chunk(fetch.clone().into()).await;
     assert_eq!(
         sealed,

@@ -142,7 +142,8 @@ async fn a_shard_that_is_not_held_here_is_not_compared() {
     assert_eq!(reply.unwrap_err().code, NodeErrorCode::Malformed);
 }
 
-/// Both disks hold every key, but each is asked for half of the shards. A page must not end between their rows of a key.
+/// Both disks hold every key, but each is asked to list only half of the shards. A page must not end after skipping a key on one
+/// disk and before listing it from the other, or the listing would miss that key.
 #[tokio::test]
 async fn a_page_of_two_disks_shows_every_key_that_it_has_passed() {
     let rigs = [

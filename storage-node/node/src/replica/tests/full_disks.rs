@@ -1,4 +1,4 @@
-//! How large a disk is, and what it still does when it is full.
+//! Tests which size a disk reports, and which requests it still serves when it is full.
 
 use super::*;
 
@@ -46,8 +46,8 @@ async fn a_full_disk_says_so_at_prepare_and_takes_deletes_and_repair() {
     assert_eq!(repaired.unwrap(), AcceptReply::Accepted);
 }
 
-/// A disk's weight in the layout follows its size. Equal disks must get equal weights, however full they were when their nodes
-/// joined.
+/// A disk must report the total size of its file system, not the free space, because the size determines its share of the data.
+/// Equal disks must get equal shares, however full they were when their nodes joined.
 #[tokio::test]
 async fn a_disk_is_as_large_as_its_file_system_whatever_lies_on_it() {
     let rig = Rig::with(options()).await;
@@ -80,7 +80,7 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     assert!(!fetched.await);
     assert_eq!(rig.replica.inner.missing.count(), 1);
 
-    // The upper half of the reserve is for repair.
+    // Repair may use half of the 64 MiB reserve, so 40 MiB of free space is enough for it to resume.
     room_for(40 << 20);
     rig.replica.engine().probe(false).await.unwrap();
     let fetched = rig

@@ -1,4 +1,5 @@
-//! Tests how a replica reports and drops tombstones, and which old writes it refuses after its floor or birth bound has risen.
+//! Tests how a replica reports and drops tombstones, and how it refuses outdated writes. It has two limits for that: the floor
+//! applies to a write's ballot, and the birth bound to the time at which the write began.
 
 use super::*;
 use futures_util::FutureExt;
@@ -172,7 +173,7 @@ async fn a_floor_refuses_prepare_accept_and_replay_also_after_a_crash() {
 
     let rig = rig.crash().await;
     rig.pass_ms(5_000);
-    // The floor applies to the whole partition, including a key that was never written.
+    // Ballots up to the floor are refused for every key in the partition, even one that was never written.
     for name in ["k", "other"] {
         let prepared = rig.prepare(name, claim(ballot(9))).await;
         assert_eq!(refusal(prepared), Reason::Floor);
@@ -182,7 +183,8 @@ async fn a_floor_refuses_prepare_accept_and_replay_also_after_a_crash() {
         assert_eq!(reason(written), Reason::Floor);
     }
 
-    // A write that the replica has already stored is acknowledged again, even below the floor.
+    // A repeat of a write that the replica has already stored is acknowledged, although a new write with such a low ballot would
+    // be refused.
     rig.bury("k", ballot(5)).await;
     promised(rig.prepare("k", claim(ballot(20_000))).await);
 
@@ -200,7 +202,8 @@ async fn a_floor_never_comes_near_the_clock() {
     rig.pass_ms(AGE_MS);
     rig.raise_floor(ballot(0)).await.unwrap();
     rig.raise_floor(ballot(1)).await.unwrap_err();
-    // A collector whose clock is ahead cannot set a floor in the future either, beyond all ballots that were used.
+    // A floor far in the future is refused too, because this disk has seen no ballot that high. A garbage collector whose clock
+    // is ahead might request one.
     rig.raise_floor(ballot(100 * AGE_MS)).await.unwrap_err();
 }
 

@@ -1,4 +1,5 @@
-//! When a replica links a chunk, and what it does about damage that chunks share.
+//! Tests links, which are chunks that share another chunk's bytes: when a replica creates one, and what it does if the shared
+//! bytes are damaged.
 
 use super::*;
 use ringfort_engine::CachePolicy;
@@ -16,7 +17,7 @@ fn owner(key: &str) -> ChunkOwner {
     }
 }
 
-/// Stores chunk 1, and returns the request that links chunk 2 to it.
+/// Stores chunk 1, and returns a request to create chunk 2 as a link that shares its bytes.
 async fn store_source(rig: &Rig) -> LinkChunkRequest {
     let source = ChunkRef {
         id: ChunkId([1; 16]),

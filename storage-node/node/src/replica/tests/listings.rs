@@ -5,7 +5,7 @@ use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, OpenUpload, UploadEnd};
 use ringfort_wire::message::SPARSE_LISTING;
 
-/// However many versions a key has, a listing of objects does not look at them.
+/// A listing of objects must skip a key's older versions without examining each, however many there are.
 #[tokio::test]
 async fn older_versions_are_passed_over_unless_they_are_asked_for() {
     let rig = Rig::new().await;
@@ -188,7 +188,8 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
         (it.head, it.uploads) = (None, vec![open_upload()])
     })
     .await;
-    // Changes since the last checkpoint are examined, but not sent.
+    // Until the next checkpoint, the listing has to examine every changed row, which takes 21 requests. It still returns only the
+    // keys with uploads.
     assert_eq!(sparse(&rig, None).await, ("-a/150 -a/200 -b".into(), 21));
     engine.checkpoint().await.unwrap();
     assert_eq!(sparse(&rig, None).await, ("-a/150 -a/200 -b".into(), 1));
@@ -205,7 +206,8 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
     assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
     assert_eq!(engine.walk_index(None).await.unwrap(), None);
 
-    // A renewed index has no secondary lists at first, like an index of the first release.
+    // A freshly copied index lacks the secondary lists that tell which keys have uploads, as does an index that the first release
+    // wrote. The listing then examines every row.
     engine.renew_index(None).await.unwrap();
     assert_eq!(sparse(&rig, None).await, (changed.into(), 21));
     while engine.list_once().await.unwrap() {
@@ -213,7 +215,7 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
     }
     assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
 
-    // An older gateway gets every row.
+    // An older gateway does not ask to omit the keys without uploads, so it gets every row.
     let mut request = list_request(&rig, "", None, 100);
     request.what = ListWhat::Uploads;
     assert_eq!(names(&rig, request).await.0.len(), 206);

@@ -25,7 +25,8 @@ fn is_locked(reply: &AcceptReply) -> bool {
     matches!(reply, AcceptReply::Refused(refusal) if refusal.reason == Reason::Locked)
 }
 
-/// The ballot's time makes no difference, and the rule also applies to repairs, which have no `born` time.
+/// A write that relies on an object lock having expired is refused until the replica's own clock reaches that time. This holds
+/// even if the write's ballot is later, and for repairs (which have no `born` time) as well as new writes.
 #[tokio::test]
 async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     let rig = Rig::new().await;
@@ -45,7 +46,8 @@ async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     assert_eq!(accepted, AcceptReply::Accepted);
 }
 
-/// A value that was accepted after the lock expired is acknowledged again, even if the clock has been set back since.
+/// Once the replica has accepted a write that relied on an object lock having expired, it must acknowledge a repeat of that
+/// write, even if its clock has since been set back.
 #[tokio::test]
 async fn what_ended_a_lock_in_time_is_acknowledged_again() {
     let rig = Rig::new().await;

@@ -1,4 +1,5 @@
-//! The rows of older versions have longer keys than any object.
+//! Tests older versions of an object whose key has the maximum length. Their row keys include the version, and so exceed that
+//! length.
 
 use super::*;
 

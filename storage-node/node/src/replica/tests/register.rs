@@ -1,4 +1,4 @@
-//! What a replica promises, accepts, shows and refuses, also after a crash.
+//! Tests how a replica handles Paxos Prepare and Accept requests and reads, including after a crash.
 
 use super::*;
 
@@ -49,8 +49,8 @@ async fn the_same_accept_again_is_acknowledged_again() {
     );
 }
 
-/// If two Accepts of a key were queued together, the later could fail at once on a full disk while the earlier is being synced.
-/// A Prepare at that moment would miss the earlier one, although it is acknowledged in the end.
+/// A second Accept for a key must wait until the first is written. Otherwise it could fail at once on a full disk while the first
+/// is being synced. A Prepare at that moment would then miss the first value, although that is acknowledged in the end.
 #[tokio::test]
 async fn an_accept_waits_for_the_one_that_is_on_its_way() {
     let rig = Rig::with(EngineOptions {
@@ -128,7 +128,8 @@ async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again
     promised(rig.prepare("k", claim(ballot(5))).await);
 
     let rig = rig.crash().await;
-    // The crash has erased the promise, but the disk still keeps it by refusing all ballots up to its recorded horizon.
+    // The promise was only in memory, so the crash has erased it. The disk honours it anyway, by refusing all ballots up to a
+    // time that it stored beforehand (its horizon).
     assert_eq!(
         refusal(rig.prepare("k", claim(ballot(4))).await),
         Reason::Horizon
@@ -151,8 +152,8 @@ async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again
     assert_eq!(body, "one");
 }
 
-/// A disk counts as an old copy of itself if it starts with a lower horizon than it has reported before. One flipped bit must
-/// not make a healthy disk look like that, at the next start or any later one.
+/// The file `anchor` stores the disk's horizon (time limit on promises). One flipped bit in it must not lower the horizon, at the
+/// next start or any later one. A disk whose horizon has fallen would be mistaken for a rolled-back snapshot.
 #[tokio::test]
 async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promised() {
     for (slot, writes) in [(0, false), (4_096, false), (0, true), (4_096, true)] {
@@ -176,8 +177,8 @@ async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promise
     }
 }
 
-/// The recorded horizon follows the ballots. If it followed a clock that is a day ahead, the disk would refuse normal ballots
-/// for a day after a restart.
+/// After a restart, a disk refuses all ballots up to a stored time (its horizon). That time must follow the ballots that the disk
+/// was asked to promise, not its own clock. Otherwise a clock that is a day ahead would make it refuse normal ballots for a day.
 #[tokio::test]
 async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() {
     let rig = Rig::new().await;
@@ -189,8 +190,8 @@ async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() 
     promised(rig.prepare("k", claim(ballot(12_000))).await);
 }
 
-/// A repair writes an old value without a promise. It must still raise the horizon, so that an earlier copy of the disk can be
-/// recognised.
+/// A rolled-back snapshot of a disk is recognised by its lower horizon (stored time limit on promises). So a repair must raise
+/// the horizon too, although it writes an old value without asking for a promise.
 #[tokio::test(start_paused = true)]
 async fn a_copy_from_before_a_replay_has_a_lower_horizon() {
     let rig = Rig::new().await;
@@ -223,7 +224,8 @@ async fn another_identity_of_the_disk_is_no_member() {
     assert_eq!(error.code, NodeErrorCode::NotMember);
 }
 
-/// The lost data may include the newest row of a key, and the replica must not answer with an older one.
+/// A replica that has lost some of a partition's data must stop serving that partition. It may have lost a key's newest value,
+/// and would then return an older one.
 #[tokio::test]
 async fn a_replica_that_has_lost_state_does_not_vote_any_more() {
     let rig = Rig::new().await;

@@ -33,7 +33,8 @@ async fn cold(index_cache_bytes: usize) -> Rig {
         body: vec![7; 3_000].into(),
     });
     write(rig.replica.engine(), rows);
-    // Add partitions that hold only chunks. They must not make a scan of all rows look like a scan of a small part of the disk.
+    // Add partitions that hold only chunks. A scan of the one partition that has rows covers all of the disk's rows, and these
+    // partitions must not make the engine treat it as a scan of a small part of them.
     write(rig.replica.engine(), (0..16).map(chunk));
     rig.replica.engine().checkpoint().await.unwrap();
     rig
@@ -110,7 +111,7 @@ async fn slow_lookups_end_a_fetch_early() {
 #[tokio::test(start_paused = true)]
 async fn nearby_bodies_cost_one_seek() {
     let rig = cold(8 << 20).await;
-    // This caches the index.
+    // Fetch the rows once to load the index into the cache, so that the timed fetch reads only the bodies from disk.
     rig.replica.fetch_rows(every_other_row(&rig)).await.unwrap();
     let (reply, took) = timed(&rig, rig.replica.fetch_rows(every_other_row(&rig))).await;
     assert_eq!((reply.unwrap().1.len(), took), (300_000, SEEK));

@@ -1,4 +1,4 @@
-//! What is collected of buckets that were removed, lost or created again.
+//! Tests garbage collection in buckets that were removed, were lost in a forced recovery, or exist again.
 
 use super::*;
 
@@ -15,7 +15,7 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
         let record = [&[1][..], &bucket.id.0, b"record"].concat();
         cluster.put(BucketRef::SYSTEM, name, &record).await;
     }
-    // Raise the generation of the live bucket, as a cancelled removal would.
+    // Raise the live bucket's generation counter, as a cancelled removal would. The collector then suspects that it was removed.
     cluster
         .coordinator()
         .raise(live, Generation(2))
@@ -51,7 +51,8 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
     );
     cluster.pass(AGE + Duration::from_secs(2));
     cluster.collect(3).await;
-    // Only the live bucket's record, its key's row and its upload's chunks remain.
+    // Each disk keeps only what belongs to the live bucket: the row that defines it, the row of its key, and its upload's two
+    // chunks.
     cluster.comes_to_chunks([2; 3]).await;
     assert_eq!(cluster.sizes(), [(2, 2); 3]);
     let key = row(live.id, "k");
@@ -62,7 +63,7 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_objects_of_a_bucket_whose_settings_have_changed_are_not_all_read() {
     let mut cluster = Collected::new().await;
-    // This also limits the rows of one step.
+    // This setting also limits how many rows the collector reads in one step.
     cluster.collector.pace.tombstones_at_once = 10;
     let changed = BucketRef {
         generation: Generation(1),
@@ -110,7 +111,8 @@ async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
     assert_eq!(read.await.unwrap().body, "value");
 }
 
-/// If a forced recovery loses the partition with the buckets' records, every bucket looks removed although none was.
+/// If a forced recovery loses the list of buckets, every bucket looks removed. The collector must keep the data of those buckets,
+/// and delete only the data of buckets that really were removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
     let mut cluster = Collected::new().await;
@@ -132,7 +134,7 @@ async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
         ..Layout::clone(&cluster.layout)
     };
     cluster.layout = Arc::new(layout);
-    // A pass that began before the recovery, and ends after it.
+    // Run passes with the layout from before the recovery, as if they had begun earlier. They must delete nothing.
     let before = cluster.layouts.send_replace(Some(cluster.layout.clone()));
     let recovered = std::mem::replace(&mut cluster.layout, before.unwrap());
     assert_eq!(cluster.collect(3).await.rows_buried, 0);

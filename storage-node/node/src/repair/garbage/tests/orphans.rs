@@ -20,7 +20,8 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     let key = row(BUCKET.id, "k");
     let put = cluster.propose(BUCKET, &key, &living, named, InlineBody::None);
     put.await.unwrap();
-    // Add orphaned chunks for a key without an object, and a write that is still recent when the others have become old.
+    // Add orphaned chunks for a key that has no object. Another write follows later, so that it is still recent when these chunks
+    // are old enough to collect.
     let other = BodyOwner::Operation(cluster.coordinator().operation(None).id);
     cluster.store(BUCKET, "never", other, LEN).await;
     let before = cluster.collect(3).await;
@@ -61,12 +62,13 @@ async fn chunks_rest_between_passes_and_rows_do_not() {
     let report = cluster.collect(3).await;
     assert_eq!((report.rows_dropped, report.chunks_deleted), (1, 0));
     cluster.collector.pace.chunks_every = Duration::ZERO;
-    // Each member gets its turn to scan the chunks, however many passes have skipped that scan.
+    // The replicas take turns to check chunks. The earlier passes skipped the chunk scan, which must not cost any replica its
+    // turn.
     let report = cluster.collect(3).await;
     assert_eq!((report.chunks_deleted, report.failed), (3, 0));
 }
 
-/// Counts the chunks that are asked for.
+/// A transport that counts the requests to fetch a chunk.
 struct Counting {
     carried: Arc<LocalTransport>,
     chunks: Arc<AtomicU64>,
@@ -176,7 +178,8 @@ async fn parts_of_an_ended_upload_go_and_those_of_an_open_one_stay() {
     );
 }
 
-/// A 16 TB disk holds four million chunks or more. Reading them all in one pass would starve its clients.
+/// A pass reads a limited number of chunks, and the next pass continues from there. A 16 TB disk holds four million chunks or
+/// more, and reading them all at once would starve its clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_that_are_too_many_for_one_pass_are_the_next_ones() {
     const AT_ONCE: usize = 5;

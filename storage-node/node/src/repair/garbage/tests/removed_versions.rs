@@ -1,4 +1,4 @@
-//! Rows of removed versions that no gateway has freed.
+//! Tests that garbage collection frees the rows of removed object versions if no gateway has done so.
 
 use super::*;
 use ringfort_ring::ballot::Ballot;

@@ -1,4 +1,4 @@
-//! When tombstones are dropped, and when they have to stay.
+//! Tests when tombstones are dropped, and when they have to stay.
 
 use super::*;
 
@@ -26,7 +26,8 @@ async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
         (19, 0, 0)
     );
     assert_eq!(cluster.sizes(), [(1, 0); 3]);
-    // Send a long-delayed Accept of the deleted value, both as a new write and as a repair.
+    // Deliver the original write of the deleted value again, as if it had been delayed: once as a repair, and once as a new
+    // write.
     let layout_row = cluster.layout.rule(first.partition).unwrap();
     for (born, disk) in [None, Some(first.ballot.time)]
         .into_iter()
@@ -120,7 +121,7 @@ async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
     cluster.transport.remove(node_id(2));
     let report = cluster.collect(1).await;
     assert_eq!((report.rows_dropped, report.parts_emptied), (0, 1));
-    // Each partition was tried once, not for each of its tombstones.
+    // The pass gave up on the blocked partition after one attempt, instead of trying again for each batch of tombstones.
     assert_eq!(report.partitions_waiting, 1);
 }
 

@@ -1,4 +1,4 @@
-//! The chunks of older versions.
+//! Tests garbage collection of the chunks of an object's older versions.
 
 use super::*;
 use ringfort_coordinator::{Owned, behind_rows};
@@ -59,8 +59,8 @@ fn upload(n: u8) -> BodyOwner {
     BodyOwner::Upload(UploadId([n; 16]))
 }
 
-/// After a fast clock is corrected, a version can be dated before the start of the write that created it. A search that went
-/// back only to that start would miss the version, and its chunks would be deleted.
+/// If a clock that ran ahead is set back during a write, the new version is dated before that write began. The collector must
+/// find the version even so. If it searched back only to the write's start, it would delete the version's chunks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_is_older_than_its_operation_keeps_its_chunks() {
     let mut cluster = Collected::new().await;
@@ -95,7 +95,7 @@ async fn a_removed_version_loses_its_chunks_although_a_search_has_seen_it() {
     cluster.comes_to_chunks([9; 3]).await;
 }
 
-/// Counts the pages that are asked for.
+/// A transport that counts the requests for pages of a listing.
 struct CountedListings(Arc<LocalTransport>, AtomicU64);
 
 impl Transport for CountedListings {

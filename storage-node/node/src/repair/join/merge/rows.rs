@@ -1,4 +1,5 @@
-//! Merges the rows of restored backups: scans all copies in key order, and keeps the highest ballot of each row.
+//! Merges the rows of disks that were restored from backups. It scans all of them in key order, and keeps the newest value of
+//! each row.
 
 use super::{Merge, MergeResult, PIECE, Survey, any};
 use futures_util::future::try_join_all;
@@ -59,8 +60,8 @@ impl Merge<'_> {
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
 
-            // A row that some copy lacks may have been deleted. That inference is void once any member has merged, so confirm
-            // it with a fresh survey.
+            // A row that some disk lacks may have been deleted between the backups. The evidence for that is valid only while no
+            // member has finished merging, so check it against a fresh survey.
             let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
@@ -92,8 +93,8 @@ impl Merge<'_> {
                 if let Some(aside) = set_aside(key) {
                     let body = std::mem::take(&mut body);
                     self.disk.copy_row(to, aside, row.clone(), body).await?;
-                    // Replace the original with a tombstone. Its ballot derives from the row's, so all members write the same
-                    // one.
+                    // The credential is now stored under the key `aside`, so put a tombstone at its original key. The tombstone's
+                    // ballot is derived from the row's, so that all members write the same tombstone.
                     row.accepted = Ballot::last_at(row.accepted.time);
                     row.state = KeyState::default().encode();
                 }
@@ -101,8 +102,8 @@ impl Merge<'_> {
             stores.push(self.disk.copy_row(to, key.clone(), row, body));
         }
 
-        // Record the possibly deleted keys before storing their rows. After a crash, a stored row would hide that this disk had
-        // lacked it.
+        // Save the list of possibly deleted keys before storing their rows. In the other order, a crash in between would erase
+        // the evidence, which is that this disk lacked those rows.
         let listed = self.disk.start().mark.lock().perhaps_deleted.len();
         if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
@@ -111,8 +112,8 @@ impl Merge<'_> {
         Ok(try_join_all(stores).await.map(drop)?)
     }
 
-    /// Fetches the newest readable copy of a row. Returns `None` if there is none, or if this disk already has that copy and
-    /// the row is not suspected of having been deleted.
+    /// Fetches the newest readable value of a row from the disks that list it. Returns `None` if there is none. Also returns
+    /// `None` if this disk already has that value, unless the row may have been deleted (`is_doubted`).
     async fn fetch(
         &self,
         listed: &Listed,

@@ -1,4 +1,4 @@
-//! Which chunks a new member copies, and what happens if nobody can read one.
+//! Tests which chunks a new member copies, and what happens if no old member can read a chunk.
 
 use super::*;
 
@@ -9,7 +9,7 @@ async fn an_unnamed_chunk_is_copied_too() {
     let (chunk, request) = store_on_the_first(&cluster).await;
     let disk = cluster.disk(0);
     let layout = cluster.take_in(2, joint()).await;
-    // The same request is refused now, because its epoch has ended.
+    // The same request is refused now, because the move has raised the partition's epoch (membership version).
     let late = disk
         .store_chunk(request, Bytes::from(vec![9; 5_000]), CachePolicy::Keep)
         .await
@@ -20,7 +20,8 @@ async fn an_unnamed_chunk_is_copied_too() {
     assert!(cluster.disk(3).has_chunk(chunk.id));
 }
 
-/// An acknowledgement in an old epoch would count towards a majority of members that have since changed.
+/// If a partition's members change while a request to store a chunk is being handled, the disk must refuse it, even if it already
+/// has the chunk. Otherwise the writer would count the acknowledgement towards a majority of the outdated members.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
     let cluster = Cluster::new().await;
@@ -50,8 +51,8 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
     }
 }
 
-/// A gateway or a sweep may report a missing chunk to a new member that does not vote yet. If the member fetched it and the
-/// move were cancelled, nothing would ever delete that copy.
+/// A new member that does not vote yet must ignore reports that it lacks a chunk, which gateways and other replicas may send. If
+/// it fetched the chunk and its move were then cancelled, nothing would ever delete the chunk from that disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     let cluster = Cluster::new().await;
@@ -65,7 +66,7 @@ async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     assert!(cluster.disk(1).note_chunk(chunk, request.owner));
 }
 
-/// The only copy of a chunk has rotted. There is nothing to copy, and the partition must not wait for it for ever.
+/// If a chunk's only copy is damaged, the new member cannot fetch it. The partition's move must finish without that chunk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
     let cluster = Cluster::new().await;
@@ -82,8 +83,8 @@ async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
     assert!(!cluster.disk(3).has_chunk(chunk.id));
 }
 
-/// The only known copy of a chunk is damaged, and an old member does not answer. That member is out and may never return, so
-/// the move must not wait for it.
+/// The only known copy of a chunk is damaged, and an old member does not answer. That member is marked as out of service and may
+/// never return, so the move must not wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_out_is_not_waited_for_to_read_what_no_other_can() {
     let cluster = Cluster::new().await;

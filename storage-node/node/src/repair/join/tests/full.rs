@@ -1,11 +1,11 @@
-//! A new member whose disk is full.
+//! Tests moving partitions to a disk that is full.
 
 use super::*;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::BoxFuture;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Counts the chunks that are asked for.
+/// A transport that counts the requests to fetch a chunk.
 struct Counting {
     carried: Arc<LocalTransport>,
     chunks: Arc<AtomicUsize>,
@@ -27,11 +27,12 @@ impl Transport for Counting {
     }
 }
 
-/// A full disk keeps retrying its move. The other disks must not have to read and send all chunks for each attempt.
+/// A full disk keeps retrying the partitions that are moving to it. It must not request their chunks, or the other disks would
+/// read and send them all in vain at each attempt.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_asks_for_no_chunk() {
-    // Leave less than half of the reserve free, so that chunks are refused. That is still more than compaction needs, so small
-    // rows are accepted.
+    // Choose a reserve so large that the free space is less than half of it. The disk then refuses chunks. It accepts small rows,
+    // because there is more free space than compaction needs.
     let free = Cluster::new().await.disk(3).engine().free_bytes_now();
     let cluster = Cluster::with_reserve(free / 9 * 20).await;
     cluster.put("large", &vec![7; 25_000]).await;

@@ -1,4 +1,4 @@
-//! What a disk still holds of partitions that have moved.
+//! Tests what a disk does with its data after a partition has moved away from it.
 
 use super::*;
 
@@ -20,8 +20,8 @@ async fn chunks_of(cluster: &Cluster, index: u16) -> Vec<ringfort_types::id::Chu
         .collect()
 }
 
-/// When the new member copied, one old member could not read a chunk and another had never received it. So the only copy is on
-/// the third, which now leaves.
+/// Before a disk deletes a partition that it has left, it must send the members any chunk that only it has. That happens if the
+/// new member copied from the other two disks, of which one could not read the chunk and the other never received it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_leaves_hands_over_what_only_it_has() {
     let cluster = Cluster::new().await;

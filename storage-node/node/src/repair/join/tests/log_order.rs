@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 type Answer = BoxFuture<Result<(Response, Payload), CallError>>;
 type Requests = Arc<Mutex<Vec<(NodeId, Request)>>>;
 
-/// A number of rows that takes several pages to scan, but fits in one copy window.
+/// A number of rows that takes several pages to list, but is small enough to be sorted in memory and fetched in one go.
 const ROWS: usize = 1_100;
 
 /// A transport that records every request, and lets a script answer instead of the node.
@@ -81,7 +81,7 @@ impl Cluster {
     }
 }
 
-/// For each FetchRows: its node, and where its rows are in `log`.
+/// Returns, for each recorded `FetchRows` request, the node that it went to and the positions of its rows in `log`.
 fn fetched_rows(requests: &Requests, log: &[RowKey]) -> Vec<(NodeId, Vec<usize>)> {
     let place = |key: &RowKey| log.iter().position(|it| it == key).unwrap();
     let mut fetched = Vec::new();
@@ -148,7 +148,7 @@ async fn a_row_that_changed_after_it_was_judged_comes_from_another_holder_or_is_
         let cluster = Cluster::new().await;
         let log = cluster.scatter(3).await;
         let unchosen = Ballot::last_at(Timestamp(2));
-        // Holders take their turns in the order of their ids.
+        // Pick the `changed_on` source disks that will be asked first. They are asked in the order of their ids.
         let mut holders = vec![0, 1, 2];
         holders.sort_by_key(|it| cluster.disk(*it).id());
         holders.truncate(changed_on);

@@ -5,7 +5,7 @@ use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::BoxFuture;
 use tokio::sync::Notify;
 
-/// A transport that blocks scans of rows, so that a copy takes as long as the test wants.
+/// A transport that blocks scans of rows, so that copying a partition takes as long as the test wants.
 struct Held {
     carried: Arc<LocalTransport>,
     is_reached: Arc<Notify>,

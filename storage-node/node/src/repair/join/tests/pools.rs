@@ -15,7 +15,7 @@ const FIRST: [(u16, u64); 3] = [(0, 2), (1, 2), (2, 2)];
 struct CodedCluster {
     cluster: Cluster,
     layout: Arc<Layout>,
-    /// The owner of the test's chunks. No object refers to it.
+    /// The write or upload that is recorded as having stored the test's chunks. No object refers to them.
     owner: ChunkOwner,
 }
 

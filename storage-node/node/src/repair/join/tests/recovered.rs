@@ -1,5 +1,5 @@
-//! Tests the members after `unsafe-recover`: survivors resolve their differences, empty members start voting, and disks that
-//! were given up stop voting.
+//! Tests how disks behave after a forced recovery (`unsafe-recover`). Surviving replicas must resolve their differences, empty
+//! members must start voting, and disks that the recovery gave up must stop voting.
 
 use super::*;
 use ringfort_ring::recover::{Loss, begins_empty, recover};
@@ -38,8 +38,8 @@ impl Cluster {
         layout
     }
 
-    /// Starts a move to disk 3, and gives up all old members before that disk has joined. Returns a layout that then adds more
-    /// members.
+    /// Starts moving the partitions to disk 3. Before that disk has joined, runs a forced recovery that gives up all the old
+    /// members. Returns a further layout that adds more members.
     async fn leave_a_newcomer(&self) -> Layout {
         self.take_in(2, joint()).await;
         let recovered = self.give_up(&[0, 1, 2]).await;
@@ -54,7 +54,8 @@ impl Cluster {
     }
 }
 
-/// This is like two survivors of five replicas. Both are needed for a quorum, so the highest ballot on either of them wins.
+/// A forced recovery may leave a partition with two members, for example out of five. Every quorum then includes both, so a write
+/// that only one of them holds must be kept, and copied to new members.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_only_one_of_two_survivors_holds_is_kept_and_copied() {
     let cluster = Cluster::new().await;
@@ -125,8 +126,8 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
     check(&cluster, 20..30).await;
 }
 
-/// A replica that has lost state, and has no majority of others to copy from, returns only through a forced recovery. It then
-/// keeps the rows that it can read (docs/internals/design/moves.md).
+/// A replica that has lost some data stops voting. If there is no majority of others to refill it from, only a forced recovery
+/// lets it vote again. It must then keep the rows that it can still read (docs/internals/design/moves.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     let cluster = Cluster::new().await;
@@ -159,8 +160,8 @@ async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     check(&cluster, 0..20).await;
 }
 
-/// A disk that was given up comes back, and is still listed in a partition that the recovery did not change. It must not vote
-/// there, and must not delete what may be the last copy.
+/// A forced recovery has given up a disk, but left it listed in a partition that still had a majority. If the disk comes back, it
+/// must not vote there. It must not delete its data either, which may be the last copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has() {
     let cluster = Cluster::new().await;
@@ -184,7 +185,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
         wants_body: false,
     };
     assert!(returning.read(request).await.is_err());
-    // The vote has ended durably: even a layout from before the recovery does not bring it back.
+    // The disk has durably recorded that it may not vote. Even applying a layout from before the recovery does not change that.
     let before = cluster.layout(1, stable_on(&[(0, 1), (1, 1), (2, 1)]));
     returning.adopt_layout(&before).await.unwrap();
     let lost = returning.engine().partition(PartitionId(0));
@@ -203,7 +204,9 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
     assert_eq!(returning.left_behind(&without), []);
 }
 
-/// Otherwise the cluster's status would count the lost replica as a copy, and a forced recovery would count it as a vote.
+/// While a disk is being refilled after losing a partition, the layout lists it as both an old and a new member. It must report
+/// the old member as lost. Otherwise the cluster's status would count one replica too many, and a forced recovery one vote too
+/// many.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     let cluster = Cluster::new().await;
@@ -251,8 +254,8 @@ async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_
     check(&cluster, 0..20).await;
 }
 
-/// After a forced recovery, a partition may start moving before its member has begun to vote. The member must still begin,
-/// because the move needs its vote.
+/// A forced recovery assigns a partition to a disk, and the partition starts moving before that disk has begun to vote. The disk
+/// must begin voting anyway, because the move needs its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_begins_although_its_row_already_moves() {
     let cluster = Cluster::new().await;
@@ -285,17 +288,17 @@ async fn a_recovered_member_begins_although_another_recovery_has_followed() {
     assert!(cluster.begin(3, &later).await > 0);
 }
 
-/// A partition may start moving just after its recovered member has checked where to begin voting. The member must not then
-/// join like a newcomer, which would delete its rows.
+/// A forced recovery assigns a partition to a disk, and the partition starts moving just after the disk last checked for such
+/// assignments. The disk must not mistake itself for a new member of that move, because a new member deletes its rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     let cluster = Cluster::new().await;
-    // Every majority includes disk 2.
+    // Take node 0 down, so that every write has to reach disk 2.
     cluster.transport.remove(node_id(0));
     fill(&cluster, 0..20).await;
     cluster.wake(0);
-    // A forced recovery leaves these join epochs if all members had lost state. Each member then keeps the rows that it can
-    // read.
+    // The join epoch `FIRST - 1` is how a forced recovery marks members that had all lost some data. It tells each to keep the
+    // rows that it can read.
     let old = [(0, FIRST - 1), (1, FIRST - 1), (2, FIRST - 1)];
     let new = [old[0], old[1], old[2], (3, FIRST + 1)];
     let recovered = cluster.layout(FIRST, stable_on(&old));
@@ -304,15 +307,15 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     growing.disks[2].given_up = Epoch(FIRST - 1);
     let growing = Arc::new(growing);
     cluster.take_in_all(&growing).await;
-    // Let the other two members vote. Without such a majority, even a newcomer would keep its rows, and the test would prove
-    // nothing.
+    // Let the other two members vote. A new member deletes its rows only after a majority has answered, so without them the test
+    // could not fail.
     for index in [0, 1] {
         assert!(cluster.begin(index, &growing).await > 0, "{index}");
     }
     let (disk, joiner, copying) = (cluster.disk(2), cluster.joiner(), BTreeSet::new());
     let has_row = || disk.engine().row(&row("k001")).unwrap().is_some();
     assert!(has_row());
-    // Run only this step of `join`, because the copy would bring a wrongly deleted row back.
+    // Run only the first step of `join`. The later steps would copy the row again, and so hide that it was wrongly deleted.
     let activated = joiner.activate_memberships(disk, &growing, &copying);
     activated.await.unwrap();
     assert!(has_row());

@@ -1,10 +1,11 @@
-//! Tests that when the number of replicas changes, the members that stay first learn the limits that were raised while they
-//! were down.
+//! Tests changes to the number of replicas. A member that stays may have been down when the others began to refuse certain
+//! outdated writes. It must learn to refuse them too before the change completes.
 
 use super::*;
 use ringfort_coordinator::WriteError;
 
-/// Raises a bucket's generation and the birth bound while disk 2 is down, and then shrinks all partitions to the members `new`.
+/// Raises two limits while disk 2 is down: a bucket's generation (settings version), and the birth bound (the earliest start time
+/// of an acceptable write). Then shrinks all partitions to the members `new`.
 async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..8).await;
@@ -31,7 +32,8 @@ async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     cluster
 }
 
-/// A gateway that has not heard of a bucket's removal must not be able to write to that bucket.
+/// Removing a bucket raises its generation counter. The only remaining member must know of a raise that it missed. Otherwise a
+/// gateway that has not heard of the removal could write to the bucket.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -48,7 +50,8 @@ async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     assert!(matches!(written, Err(WriteError::BucketChanged)));
 }
 
-/// A write that was refused as too old must stay refused, because its chunks may have been deleted.
+/// Replicas refuse writes that began before the birth bound, because their chunks may have been deleted. The only remaining
+/// member must refuse them too, even if it was down when the bound was raised.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -58,8 +61,8 @@ async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     }
 }
 
-/// A minority of the old members may not know which limits were raised. So the member that stays is not synced until a majority
-/// answers.
+/// A member that stays must ask the old members which outdated writes to refuse. A minority may not know, so the member must not
+/// report that it is up to date until a majority has answered.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stays_waits_for_a_majority_that_says_what_it_missed() {
     let cluster = Cluster::new().await;

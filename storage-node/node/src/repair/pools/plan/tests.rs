@@ -14,7 +14,7 @@ use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The first partition of the pool.
+/// The first erasure-coded partition.
 const PARTITION: PartitionId = PartitionId(1);
 const SPARE_DISKS: u8 = 2;
 
@@ -55,8 +55,8 @@ struct Model {
 }
 
 impl Model {
-    /// Models the state after a write. The bit masks `fragments` and `wholes` say which slots got their fragment, and which a
-    /// whole copy.
+    /// Models the state after a write. `fragments` is a bit mask of the members that received their fragment, and `wholes` of
+    /// those that received a whole copy of the chunk.
     fn new(code: usize, chunk: PieceId, fragments: u16, wholes: u16) -> Self {
         ringfort_ring::invariant::enable();
         let (layout, mut pieces) = (LAYOUTS[code].clone(), BTreeSet::new());
@@ -155,7 +155,8 @@ impl Model {
         }
     }
 
-    /// Moves a slot to a spare disk, and returns whether that disk could finish joining. If not, the move is cancelled.
+    /// Replaces the member at `index` with a spare disk, and returns whether that disk could finish joining. If not, the old
+    /// member stays.
     fn replace(&mut self, index: usize, down: DiskSet) -> bool {
         let old = self.layout.rows[1].wanted().to_vec();
         let (mut new, index) = (old.clone(), index % old.len());
@@ -197,8 +198,8 @@ impl Model {
             || pieces.len() >= self.layout.code_of(PARTITION).unwrap().k()
     }
 
-    /// Whether the chunk stays readable after the loss of any one member, given that readers look for each fragment only in its
-    /// own slot.
+    /// Whether the chunk stays readable after the loss of any one member. A fragment counts only if it is on the member that it
+    /// belongs on, because readers look nowhere else.
     fn survives_a_loss(&self) -> bool {
         let slots = self.slots();
         slots.all().all(|lost| {
@@ -275,7 +276,7 @@ proptest! {
     }
 }
 
-/// The disks in the given slots.
+/// Returns the disks at the given positions in the partition's list of members.
 fn disks(model: &Model, slots: &[usize]) -> DiskSet {
     slots
         .iter()
@@ -285,7 +286,8 @@ fn disks(model: &Model, slots: &[usize]) -> DiskSet {
 
 #[test]
 fn a_join_waits_for_members_that_may_hold_what_it_needs() {
-    // The two members that are down hold the only two whole copies, or two of the five fragments.
+    // A new member cannot join while members 0 and 1 are both down. In the first case they hold the only two copies of the chunk.
+    // In the second they hold two of its five fragments, and decoding needs four.
     for (fragments, wholes, moved) in [(0, 0b11, 0), (0b1_1111, 0, 5)] {
         let mut model = Model::new(1, coded(), fragments, wholes);
         assert!(!model.replace(moved, disks(&model, &[0, 1])));
