@@ -13,7 +13,8 @@ use ringfort_s3::ownership::ObjectOwnership;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The settings of a gateway's S3 listener. Components are passed to constructors, never kept here.
+/// The settings of a gateway's S3 listener. The gateway's components are passed to its constructors, and do not belong in this
+/// struct.
 #[derive(Clone, Debug)]
 pub struct GatewayConfig {
     /// The region that signatures must name, and that buckets are in.
@@ -28,13 +29,13 @@ pub struct GatewayConfig {
     pub base_domains: Vec<String>,
     /// Whether the gateway serves websites instead of S3. `base_domains` are then website domains.
     pub is_website: bool,
-    /// Where this process serves the console, for browsers that open the S3 port.
+    /// The address of this process's web console. Browsers that open the S3 port are directed there.
     pub console_address: Option<SocketAddr>,
     /// Whether Signature Version 2 is accepted as well.
     pub allow_signature_v2: bool,
     /// Whether SSE-C keys are accepted from clients without TLS.
     pub allow_sse_c_over_http: bool,
-    /// The encryption of new objects for which neither request nor bucket names one.
+    /// The encryption that new objects get if neither the request nor the bucket specifies any.
     pub default_encryption: Option<ManagedEncryption>,
     /// Proxies that are trusted to report a client's address and scheme.
     pub trusted_proxies: Vec<Network>,
@@ -54,7 +55,7 @@ pub struct GatewayConfig {
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
     pub requests_max: usize,
-    /// How long a request's head may take, from its first byte.
+    /// How long a client may take to send the request line and headers, counted from their first byte.
     pub head_timeout: Duration,
     /// How long an idle connection stays open. This should be longer than clients keep theirs (90 s in the AWS SDK for Go),
     /// because a request that is sent just as the gateway closes the connection gets no response.
@@ -64,13 +65,14 @@ pub struct GatewayConfig {
     pub body_timeout: Duration,
     /// See [`GatewayConfig::body_timeout`].
     pub body_window_min_bytes: u64,
-    /// A connection is closed if the client reads nothing of its response for this long. The default is long, because programs
-    /// process what they have read before they read on.
+    /// How long a client may go without reading any of its response before the connection is closed. The default is long, because
+    /// programs process what they have read before they read on.
     pub download_stall_timeout: Duration,
-    /// Replaces `download_stall_timeout` while more than a sixteenth of [`GatewayConfig::requests_max`] requests are in flight.
-    /// An unread response still counts as a request, and holds up to 12 MiB.
+    /// Replaces `download_stall_timeout` while more than a sixteenth of [`GatewayConfig::requests_max`] requests are in flight. A
+    /// stalled download then hurts others, because it counts towards that limit and holds up to 12 MiB of memory.
     pub crowded_stall_timeout: Duration,
-    /// How long a day of lifecycle rules lasts. It must be the same on every gateway. Only tests make it shorter than 24 hours.
+    /// The length of the "day" in which lifecycle rules count. It must be the same on every gateway. Only tests make it shorter
+    /// than 24 hours.
     pub lifecycle_day: Duration,
     /// How often the destination of each replicated bucket is checked. Only tests change it.
     pub replication_check_every: Duration,
@@ -126,7 +128,8 @@ impl Default for GatewayConfig {
 mod tests {
     use super::*;
 
-    /// A request sent just as its connection closes is lost, and not every request can be retried.
+    /// Clients must close idle connections before the gateway does. A request that is sent just as the gateway closes the
+    /// connection is lost, and not every request can be retried.
     #[test]
     fn clients_give_up_idle_connections_before_the_gateway_does() {
         // aws-sdk-go-v2: DefaultHTTPTransportIdleConnTimeout.

@@ -1,4 +1,4 @@
-//! The names and descriptions of the gateway's metrics. No other file spells a name.
+//! The names and descriptions of the gateway's metrics. Other files use these constants instead of repeating the names.
 
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
@@ -39,7 +39,8 @@ pub const ANSWERS_CUT: &str = "ringfort_s3_answers_cut_total";
 /// Requests refused or slowed down by a rate limit, by kind of holder.
 pub const RATE_LIMITED: &str = "ringfort_rate_limited_total";
 
-/// The error statuses that any operation can return. Statuses that only a broken client causes get their series on first use.
+/// The error statuses that any operation can return. Their time series are created at startup. A status that only a broken client
+/// can cause gets its series on first use.
 const STATUSES_OF_ALL: [u16; 6] = [400, 403, 404, 500, 501, 503];
 
 /// Describes each metric to the recorder. Call once per process, after the recorder is installed.

@@ -6,11 +6,12 @@ use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Failures are reported once there are `FAILURES_MIN` of them over at least `LASTS`. A restart or a layout change causes less.
+/// Failures are reported once there are `FAILURES_MIN` of them over at least `LASTS`. The brief errors during a restart or a
+/// change of the cluster's layout stay below that threshold.
 const FAILURES_MIN: u64 = 3;
 const LASTS: Duration = Duration::from_secs(12);
-/// A series of failures ends this long after the last one, if a request has succeeded since. Otherwise it ends after
-/// `FORGOTTEN_AFTER`.
+/// How long after its last failure a series of failures counts as over, provided that a request has succeeded since. Without a
+/// success, `FORGOTTEN_AFTER` applies instead.
 const CURED_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 const CAUSE_MAX_CHARS: usize = 300;
@@ -34,7 +35,7 @@ pub(crate) struct Outcomes {
     pub(crate) writes: Mutex<Series>,
     /// The outcomes of the gateway's self-tests. A single success ends their series of failures.
     pub(crate) probes: Mutex<Series>,
-    /// Set to the reason if load balancers should avoid this gateway.
+    /// The reason why load balancers should avoid this gateway, or `None` if there is none.
     pub(crate) unfit: Mutex<Option<String>>,
 }
 
@@ -45,8 +46,8 @@ impl Outcomes {
         } else {
             &self.reads
         };
-        // Clients must not be able to make the store look unhealthy. So ignore the 503s that they can cause themselves, and 500s
-        // of unsigned requests, because a stranger may find a request that trips a bug.
+        // Clients must not be able to make the store look unhealthy. So ignore the 503s that clients can cause themselves. Also
+        // ignore 500s for unsigned requests, because anyone might find a request that triggers a bug.
         let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
             // If the lock is taken, skip counting this success rather than make the request wait.
@@ -80,8 +81,8 @@ pub(crate) struct Series {
     /// The times of the first and the last failure.
     span: Option<(Instant, Instant)>,
     succeeded_at: Option<Instant>,
-    /// The longest that a failed request kept its client waiting. This counts too, because requests that time out produce few
-    /// failures.
+    /// The longest that a failed request kept its client waiting. Counting failures is not enough to detect an outage, because
+    /// requests that hang until a timeout produce only a few.
     held: Duration,
     failures: Failures,
 }
@@ -144,7 +145,7 @@ mod tests {
     };
     const FAILED: Outcome<'static> = Outcome { status: 503, ..OK };
 
-    /// Records these requests once a second, and returns whether writes then keep failing.
+    /// Records these requests once a second, and returns whether the health report then shows writes as persistently failing.
     async fn fails_after(outcomes: &Outcomes, seconds: u64, requests: &[Outcome<'_>]) -> bool {
         for _ in 0..seconds {
             tokio::time::advance(Duration::from_secs(1)).await;

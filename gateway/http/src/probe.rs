@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The timeout for each step of a probe.
+/// The timeout for each step of the gateway's self-test.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 /// The pause after a failed probe. It grows up to `RETRY_MAX` as the failures continue.
 const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 /// Connects to the gateway's own port as a client does, and calls [`ask`].
 pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
 
-/// Sends the probe's request.
+/// Sends the self-test's request, `GET /health/live`, over `stream`.
 ///
 /// # Errors
 /// If the connection fails, or the status is not 200.
@@ -131,8 +131,9 @@ impl Gateway {
 
     /// Whether another gateway is doing better than this one.
     ///
-    /// An idle gateway's probe only reads. So if this gateway can read too, a passed probe is not enough: the other one must have
-    /// served writes, or have a correct clock while ours is ahead.
+    /// The other gateway must have passed its self-test. But an idle gateway's self-test only reads, which proves no advantage if
+    /// this gateway can read too. In that case the other gateway must also have served writes, or have a correct clock while ours
+    /// is ahead.
     async fn can_another_serve(&self, can_read: bool) -> bool {
         let is_ahead = self.coordinator().clock_ahead_ms() > Some(0);
         let (mut all, _) = self.coordinator().process_reports().await;

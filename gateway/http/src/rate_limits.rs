@@ -1,8 +1,8 @@
 //! Enforces the rate limits of accounts, access keys and buckets, on each gateway separately.
 //!
 //! A request over the limit is refused before it does anything. Bytes are never refused: uploads and downloads are slowed down
-//! instead. A slowed request holds its request permit for longer, so each limited account, key or bucket may use only a share of
-//! the permits.
+//! instead. A slowed request occupies one of the gateway's permits for concurrent requests for longer. So each limited account,
+//! key or bucket may use only a share of those permits.
 //!
 //! Without a limit, a request only checks a flag.
 
@@ -20,9 +20,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The size of a burst: after a pause, the allowance for this much time may be used at once.
+/// The size of a burst, expressed as time. After a pause, a client may use one second's worth of its rate limit at once.
 const BURST: Duration = Duration::from_secs(1);
-/// An account, key or bucket with a byte limit may use at most 1/`SHARE` of all request permits for transfers.
+/// Limits the concurrent transfers of an account, access key or bucket that has a bandwidth limit. They may make up at most
+/// 1/`SHARE` of the requests that the gateway handles at once.
 const SHARE: usize = 4;
 /// How often a waiting transfer checks whether the limit has changed.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
@@ -76,7 +77,7 @@ impl RateLimiter {
     /// Admits one more request or transfer. Returns `false` if that would exceed the limit.
     fn enter(&mut self, now: Duration, is_transfer: bool, transfers_max: usize) -> bool {
         if let Some(bytes) = self.limit.bytes.filter(|_| is_transfer) {
-            // Admit only as many transfers as can each get the minimum rate, so that none stalls for long.
+            // Limit the number of transfers so that each gets at least the minimum rate, and none stalls for long.
             let fed = usize::try_from(bytes / RateLimit::BYTES_MIN).unwrap_or(usize::MAX);
             if self.transfers >= fed.min(transfers_max).max(1) {
                 return false;
@@ -123,7 +124,8 @@ impl RateLimits {
         }
     }
 
-    /// Admits a request of an access key, or of its temporary credentials.
+    /// Counts a request against the rate limits of its access key and account. Temporary credentials count against the key that
+    /// they were issued for.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -136,7 +138,7 @@ impl RateLimits {
         self.enter_signed(pace, key, moves_object(operation))
     }
 
-    /// Admits a request to IAM or STS.
+    /// Counts an IAM or STS request against the rate limits of its access key and account.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -154,8 +156,8 @@ impl RateLimits {
         self.enter(pace, key.rate_limit, is_transfer, || {
             LimitScope::of_key(key)
         })?;
-        // Without an account limit, `enter` would remove the account's limiter. The key that stands in for the admin token never
-        // carries that limit, and must not reset the account's allowance.
+        // Do not call `enter` without a limit, because that removes the account's limiter. Requests made with the admin token use
+        // a stand-in key that never carries the account's limit, and they would reset the account's usage.
         if key.account_limit.is_none() {
             return Ok(());
         }
@@ -164,7 +166,7 @@ impl RateLimits {
         })
     }
 
-    /// Admits a request to a bucket.
+    /// Counts a request against the bucket's rate limit.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -241,7 +243,8 @@ impl RateLimits {
     }
 }
 
-/// Whether a request may transfer an object's body. Only such long requests are limited in number.
+/// Whether a request may transfer an object's body. Only these potentially long requests count towards a limiter's cap on
+/// concurrent transfers.
 fn moves_object(operation: Operation) -> bool {
     matches!(
         operation,
@@ -249,7 +252,7 @@ fn moves_object(operation: Operation) -> bool {
     )
 }
 
-/// An admitted request.
+/// A request that one rate limiter has let through.
 struct AdmittedRequest {
     flow: Arc<Mutex<RateLimiter>>,
     kind: &'static str,

@@ -37,7 +37,7 @@ async fn a_request_too_many_is_told_to_slow_down() {
     assert_eq!(admitted(), 3);
     let refused = enter(&limits, three, Operation::HeadObject).map(drop);
     assert_eq!(refused.unwrap_err().code, ErrorCode::SlowDown);
-    // The key's limit does not affect other limiters, and lifting it takes effect at once.
+    // The key's exhausted limit does not affect a bucket's limiter. Removing the key's limit takes effect at once.
     let mut pace = Throttle::default();
     let mut other = bucket("other", "a");
     other.rate_limit = limit(Some(1), None);

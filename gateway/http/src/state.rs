@@ -39,7 +39,8 @@ pub struct Gateway {
     pub(crate) verifier: Verifier,
     pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) requests: Arc<Semaphore>,
-    /// Limits the clients that listen for events. Each also counts as a request.
+    /// Limits how many clients may listen for bucket events at once. Each listener also counts towards the limit on concurrent
+    /// requests.
     pub(crate) listeners: Arc<Semaphore>,
     /// Limits the batch uploads, each of which holds its archive in memory.
     pub(crate) archives: Semaphore,
@@ -162,7 +163,7 @@ impl Gateway {
         self.unverified_bodies.try_acquire().map_err(busy)
     }
 
-    /// Long-running requests.
+    /// The registry of long-running requests, in which a retry can find its earlier try.
     pub(crate) fn tasks(&self) -> &Arc<TaskRegistry> {
         &self.tasks
     }
@@ -189,7 +190,7 @@ impl Gateway {
         &self.damage
     }
 
-    /// The storage classes that live in other stores.
+    /// The tiers: storage classes whose bodies are kept in remote stores.
     #[must_use]
     pub fn tiers(&self) -> &Tiers {
         &self.tiers
@@ -201,7 +202,7 @@ impl Gateway {
         &self.replicator
     }
 
-    /// The pairing with another site.
+    /// The service that pairs this cluster with another site for failover.
     #[must_use]
     pub fn sites(&self) -> &Sites {
         &self.sites

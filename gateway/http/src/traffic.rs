@@ -1,4 +1,4 @@
-//! The process's S3 traffic since it was last reported. [`crate::metrics`] feeds it.
+//! Counts this process's S3 traffic since the last report. [`crate::metrics`] updates the counters.
 
 use ringfort_wire::message::TrafficCounts;
 use std::sync::atomic::Ordering::Relaxed;

@@ -23,15 +23,16 @@ pub enum RetryStatus {
 
 /// A client's request or a background job that uses the object layer.
 ///
-/// The caller authorizes the actor first. If the bucket changes afterwards, the object layer calls [`Self::reauthorize`]. The
-/// default methods suit a background job.
+/// The caller authorizes the actor first. If the bucket's settings change afterwards, the object layer calls
+/// [`Self::reauthorize`]. The default methods suit a background job.
 pub trait Actor: Sync {
-    /// The S3 operation that the actor performs. It decides the names of events, and the error for reading a delete marker.
+    /// The S3 operation that the actor performs. The operation determines how event notifications are named, and which error is
+    /// returned for reading a delete marker.
     fn operation(&self) -> Operation {
         Operation::GetObject
     }
 
-    /// The originator that events report for this actor's changes.
+    /// Returns who or what event notifications should name as the source of this actor's changes.
     fn event_source(&self) -> EventSource {
         EventSource::default()
     }
@@ -41,12 +42,14 @@ pub trait Actor: Sync {
         true
     }
 
-    /// Starts the digest by which retries of this request are recognised. Each operation adds its own arguments.
+    /// Starts hashing this request, so that a retry can be recognised by having the same hash. Each operation adds its own
+    /// arguments to the returned hasher.
     fn invocation(&self, _bucket: &Bucket) -> Invocation {
         Invocation::default()
     }
 
-    /// Whether the actor is the paired site, which is replicating to this one. Its writes are exempt from quotas.
+    /// Whether the actor is the paired site: the other cluster of a failover pair, which replicates to this cluster. Its writes
+    /// are exempt from quotas.
     fn is_peer_site(&self) -> bool {
         false
     }
@@ -73,7 +76,8 @@ pub trait Actor: Sync {
         Box::pin(async { Err(OperationError::BucketChanged) })
     }
 
-    /// Sets the owner and the ACL of a new object again, after its bucket has changed.
+    /// Recomputes the owner and the ACL of a new object, because the bucket's settings changed while the object was being
+    /// written.
     ///
     /// # Errors
     /// If the bucket no longer allows the requested ACL.
@@ -81,16 +85,17 @@ pub trait Actor: Sync {
         Ok(())
     }
 
-    /// Called when a copy or a completion has passed its checks. The rest may take long.
+    /// Called when a copy request or a CompleteMultipartUpload has passed its checks. The remaining work may take a long time.
     fn on_accepted(&self) {}
 
-    /// Runs the transfer of a copy, and may cancel it when nobody waits for the result.
+    /// Wraps the future that moves the bytes of a copy request. An implementation may cancel the transfer once no client is
+    /// waiting for the result.
     fn run_transfer<'a>(&'a self, transfer: BodyTransfer<'a>) -> BodyTransfer<'a> {
         transfer
     }
 }
 
-/// Ringfort itself, in a background job.
+/// The actor for Ringfort's own background jobs.
 pub struct System;
 
 impl Actor for System {}

@@ -18,7 +18,7 @@ use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// Up to this size, the task that receives a body computes its MD5 itself. Longer bodies go to the shared pool of MD5 threads, if
+/// The largest body whose MD5 is computed by the task that receives it. Longer bodies go to the shared pool of MD5 threads, if
 /// memory allows.
 const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
 
@@ -61,7 +61,7 @@ pub type BodyTransfer<'a> = BoxFuture<'a, Result<WrittenBody, OperationError>>;
 /// Where and how to store a new body.
 pub(crate) struct BodyOptions<'a> {
     pub(crate) owner: BodyOwner,
-    /// The labels of the body's object or upload. They name the storage class.
+    /// The extra metadata of the object or upload that the body belongs to. The storage class is taken from here.
     pub(crate) labels: &'a Extensions,
     pub(crate) key: Option<BodyKey>,
 }

@@ -1,5 +1,5 @@
-//! Frees the chunks and rows that a committed change has made obsolete. This runs in the background, and garbage collection frees
-//! whatever it misses (docs/internals/design/bodies.md).
+//! Frees the chunks and stored metadata that a committed change has made obsolete. This runs in the background, and garbage
+//! collection frees whatever it misses (docs/internals/design/bodies.md).
 
 use crate::multipart::part::PartMutation;
 use crate::{ObjectHandle, PendingChunks, System};
@@ -15,14 +15,16 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many part registers are cleared at once. The number is low so that the clean-up does not slow clients down.
+/// How many parts of an ended multipart upload have their metadata cleared concurrently. The number is low so that the clean-up
+/// does not slow clients down.
 const CLEARED_AT_ONCE: usize = 4;
 
 /// How long to wait before deleting the unused chunks of an upload, because a read of them may still be running.
 const GRACE: Duration = Duration::from_secs(60);
 
 impl ObjectHandle<'_> {
-    /// Deletes the chunks of the version that a write has displaced, once current readers have had time to finish.
+    /// Deletes the chunks of the version that a write has overwritten or removed, once current readers have had time to finish.
+    /// `replaced` is the key's state before the write, and `written` is its state afterwards.
     pub(crate) fn free_displaced(&self, written: &KeyState, replaced: &KeyState) {
         if self.bucket.versioning != Versioning::Unversioned {
             let versions = written.versions();
@@ -59,7 +61,7 @@ impl ObjectHandle<'_> {
         });
     }
 
-    /// Deletes the chunks of a completed or aborted upload, except those in `used`, and clears the registers of its parts.
+    /// Deletes the chunks of a completed or aborted upload, except those in `used`, and clears the metadata of its parts.
     ///
     /// The parts are listed afresh, because a client may have replaced one while the upload was being ended.
     pub(crate) fn free_parts(&self, upload: UploadId, used: HashSet<ChunkId>) {
@@ -106,7 +108,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Returns the chunks of these parts that are not in `used`, including those of earlier uploads of the same part numbers.
+/// Returns the chunks of `parts` that are not in `used`. If a part was uploaded several times, the chunks of its replaced
+/// attempts are considered too.
 fn unused_chunks(parts: Vec<ListedPart>, used: &HashSet<ChunkId>) -> Vec<ChunkRef> {
     parts
         .into_iter()

@@ -1,10 +1,11 @@
 //! The only place where objects, uploads and parts change.
 //!
-//! Each change is one proposal, that is, one consensus write to a register. Its condition, locks and quota are checked in the
-//! same round that writes it, and its events are stored in the same value.
+//! The metadata of each key or part is a replicated value, called a register. Each change is one *proposal*: a consensus write to
+//! that register. The request's condition, object locks and quotas are checked as part of that write, and the change's events are
+//! stored in the written value.
 //!
-//! New chunks are deleted only if no value refers to them or ever will. Old chunks are deleted only after a majority has accepted
-//! their replacement.
+//! Newly stored chunks are deleted only if no register refers to them or ever will. The chunks of an overwritten object are
+//! deleted only after a majority of replicas has accepted the new value.
 
 use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
@@ -23,7 +24,8 @@ use ringfort_types::id::{InvocationDigest, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
-/// The inputs of a mutation in one round of its proposal: the register's current value, and what the write is checked against.
+/// The inputs for computing a mutation: the currently stored value, and everything that the write is checked against. A consensus
+/// write may take several rounds, and each round gets fresh inputs.
 pub(crate) struct CommitRound<'a, S> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) row: &'a RowKey,
@@ -33,12 +35,12 @@ pub(crate) struct CommitRound<'a, S> {
     pub(crate) now_ms: u64,
 }
 
-/// A change to the register of a key or a part.
+/// A change to the replicated metadata (the register) of an object key, or of one part of a multipart upload.
 pub(crate) trait Mutation: Send + Sync {
-    /// The register's value.
+    /// The type of the stored value that this mutation changes.
     type State: RegisterState + EventHolder;
 
-    /// The row key of the register to change.
+    /// Returns the storage key of the value to change.
     fn row(&self, object: ObjectHandle<'_>) -> RowKey {
         object.row()
     }
@@ -48,7 +50,8 @@ pub(crate) trait Mutation: Send + Sync {
 
     /// Computes the write from the register's current value. Returns `None` if there is nothing to do.
     ///
-    /// A proposal may take several rounds and calls this in each, so its only side effect may be to reserve quota.
+    /// A consensus write may take several rounds, and calls this method in each. So the method must have no side effects other
+    /// than reserving quota.
     fn apply<R>(
         &self,
         round: &CommitRound<'_, Self::State>,
@@ -69,9 +72,9 @@ pub(crate) trait Mutation: Send + Sync {
 /// How a commit ended. `Refused` means that there was nothing to change, and holds the current value.
 pub type CommitOutcome<S> = Proposed<S, Option<S>>;
 
-/// Why a round wrote nothing.
+/// Why a round of a consensus write decided to write nothing.
 enum NoWriteReason<S> {
-    /// This value needs no change.
+    /// There was nothing to change. Holds the currently stored value.
     Unchanged(Option<S>),
     Failed(S3Error),
     OutboxFull,
@@ -81,7 +84,7 @@ enum NoWriteReason<S> {
 pub(crate) struct CommitResult<S> {
     /// What the commit did.
     pub(crate) outcome: CommitOutcome<S>,
-    /// The reloaded bucket, if the bucket changed during the commit. The write was checked against this one.
+    /// The bucket's new settings, if they changed during the commit. The write was then checked against these new settings.
     pub(crate) reloaded: Option<Arc<Bucket>>,
 }
 
@@ -93,8 +96,8 @@ pub(crate) struct PendingChunks {
 }
 
 impl PendingChunks {
-    /// Whether the body was stored piece by piece by earlier requests. If the commit fails, the sender's retry can reuse the
-    /// pieces.
+    /// Whether another cluster sent the body in several earlier replication requests. If the commit fails, the sender's retry can
+    /// reuse the data that those requests stored.
     pub(crate) const fn is_resumable(&self) -> bool {
         self.body.is_none() && self.list.is_some()
     }
@@ -118,7 +121,8 @@ impl ObjectHandle<'_> {
         let result = self.propose(operation, condition, mutation).await;
         let may_be_named = match result.as_ref().map(|result| &result.outcome) {
             Ok(Proposed::Written { .. }) => true,
-            // If the record belongs to an earlier try by the SDK, the object uses that try's chunks and not ours.
+            // The write was already applied. If this request applied it, the object uses our chunks. If an earlier try by the SDK
+            // did, the object uses that try's chunks, and ours are unused.
             Ok(Proposed::AlreadyDone { record, .. }) => record.id == operation.id.id,
             Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => true,
             Ok(Proposed::Refused(_)) | Err(_) => false,
@@ -142,8 +146,9 @@ impl ObjectHandle<'_> {
         Ok(committed.await?.outcome)
     }
 
-    /// Commits an edit of existing versions. The coordinator drives the edit, because the rows of older versions must be read
-    /// between rounds. `edit` itself must check the condition against the version that it changes.
+    /// Commits a change to existing versions of the key. Older versions are stored separately from the key's state, so the
+    /// coordinator reads those that `edit` needs between consensus rounds. `edit` itself must check `condition` against the
+    /// version that it changes.
     pub async fn commit_edit<R: Send>(
         &self,
         mut operation: OperationContext,
@@ -194,7 +199,8 @@ impl ObjectHandle<'_> {
         Err(S3Error::kept_changing().into())
     }
 
-    /// Proposes a mutation. Tries again after a full event outbox, a stale usage count or a change of the bucket.
+    /// Runs the consensus write for a mutation. Retries if the key had too many unpublished events, if a quota check may have
+    /// used stale usage figures, or if the bucket's settings have changed.
     async fn propose<M: Mutation>(
         &self,
         operation: &OperationContext,
@@ -284,7 +290,8 @@ impl ObjectHandle<'_> {
         Err(S3Error::kept_changing().into())
     }
 
-    /// Publishes the events of a commit, and tells the tiering job if it has stored a new object.
+    /// Publishes the events of a commit. If the commit stored a new object, also notifies the job that moves bodies to tiers
+    /// (remote stores).
     fn announce<S: EventHolder>(
         &self,
         outcome: &CommitOutcome<S>,
@@ -337,7 +344,7 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Decides what one round of a proposal writes: the mutation's change together with its events, or nothing.
+/// Decides what one round of a consensus write stores: the mutation's change together with its events, or nothing.
 fn decide_change<M: Mutation>(
     mutation: &M,
     round: &CommitRound<'_, M::State>,

@@ -1,5 +1,5 @@
-//! Deletes the current object of a key, or removes versions permanently. A single proposal both checks conditions and locks and
-//! makes the change, so a refused deletion changes nothing.
+//! Deletes the current object of a key, or removes versions permanently. Conditions and object locks are checked in the same
+//! atomic write that makes the change, so a refused deletion changes nothing.
 
 use crate::mutation::check_condition;
 use crate::quota::UsageDelta;
@@ -17,7 +17,8 @@ use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 use std::cmp::Reverse;
 
-/// The answer that is stored for retries if a delete marker was removed.
+/// Stored with a deletion to say that the removed version was a delete marker, so that a retry of the request can report that
+/// too.
 const WAS_MARKER: &[u8] = &[1];
 
 /// A version to remove if the condition holds.
@@ -49,7 +50,8 @@ impl DeleteResult {
     }
 }
 
-/// A removal whose version id has been looked up. If the id comes from another store, `imported` is the id used here.
+/// A removal whose version id has been looked up. If the client named the version by an id imported from another store,
+/// `imported` is the corresponding internal id.
 struct ResolvedRemoval<'a> {
     removal: &'a VersionRemoval,
     imported: Option<Ballot>,
@@ -66,7 +68,7 @@ impl ResolvedRemoval<'_> {
 pub(crate) struct RemovalRights {
     /// Whether it may remove a version under governance retention.
     pub(crate) bypasses_governance: bool,
-    /// What to do with a version that a snapshot holds.
+    /// What to do if a snapshot still needs the version.
     pub(crate) if_held: IfHeld,
 }
 
@@ -107,7 +109,7 @@ impl ObjectHandle<'_> {
             }
         } else {
             // If versioning has been enabled meanwhile, the request must start over and not add a delete marker. `SystemFor`
-            // ensures that, because it never continues in a bucket that has changed.
+            // ensures that, because that actor fails with `BucketChanged` instead of reloading the bucket.
             let actor = SystemFor(self.actor.event_source());
             let object = self.objects.object(&actor, self.bucket, self.key);
             object.delete_current(condition, invocation).await?;
@@ -115,8 +117,8 @@ impl ObjectHandle<'_> {
         Ok(DeleteResult::of_version(version, false))
     }
 
-    /// Carries out the first of `removals`, and as many more as fit into its proposal. Returns their results, in order. The
-    /// bucket must be versioned.
+    /// Carries out the first of `removals`, and as many more as fit into the same consensus write. Returns their results, in
+    /// order. The bucket must be versioned.
     #[boxed]
     pub async fn delete_versions(
         &self,
@@ -200,8 +202,8 @@ impl ObjectHandle<'_> {
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
             if rights.if_held == IfHeld::Hide {
-                // Also free hidden versions that no snapshot needs any more. That keeps a key at about one hidden version per
-                // snapshot, however rarely lifecycle passes run.
+                // A deleted version is kept, hidden, while a snapshot needs it. Take this chance to free those that no snapshot
+                // needs any more. A key then has about one hidden version per snapshot, however rarely the lifecycle job runs.
                 self.free_some(edit)?;
             }
             remove_all(edit, self, &resolved[..count], rights.if_held)
@@ -226,8 +228,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the named version of an unversioned bucket never existed. Removing it succeeds, like removing a missing key, and
-/// leaves the object alone.
+/// Whether `version` cannot exist in an unversioned bucket, which has only null versions. Deleting such a version succeeds, like
+/// deleting a missing key, and leaves the object alone.
 ///
 /// # Errors
 /// The error of [`VersionId::unknown`], if such a removal has a condition or the id is not in Ringfort's format.
@@ -250,8 +252,8 @@ fn remove_all(
     if_held: IfHeld,
 ) -> Result<Vec<RemovalResult>, Missing> {
     edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
-    // Remove from the second newest version downwards, so that the key's record of its previous version stays exact. Remove the
-    // newest version last, so that only one older version has to take its place.
+    // The key's state records which version precedes the newest. To keep that exact, start with the second newest version and
+    // work towards the oldest. Remove the newest version last, so that only one older version has to take its place.
     let mut ordered: Vec<_> = removals.iter().enumerate().collect();
     ordered.sort_by_cached_key(|(_, removal)| {
         Reverse(removal.stored_id(edit).filter(|id| !edit.is_newest(*id)))
@@ -296,10 +298,12 @@ fn remove(
 
     let mut outcome = Ok(());
     if let Err(held) = edit.remove_or(id, if_held)? {
-        // The snapshot that holds the version may be newer than the handle's bucket, so prefer the catalog's copy.
+        // The snapshot that protects this version may have been taken after `object.bucket` was loaded. So prefer the bucket in
+        // the catalog's cache, which may be newer.
         let latest = (object.objects.catalog).remembered_bucket(&object.bucket.name);
         let bucket = latest.as_deref().unwrap_or(object.bucket);
-        // If only snapshots from the site's schedule hold the version, hide it instead of refusing. Otherwise switching sites
+        // `of_site` lists the snapshots that were taken by the site-wide schedule, which applies while the bucket follows another
+        // site. If only those protect the version, hide it instead of refusing the deletion. Otherwise a switch between sites
         // would change what clients may delete.
         let of_site = &bucket.snapshots.notes.of_site;
         let all = bucket.snapshots.generations();
@@ -310,7 +314,7 @@ fn remove(
         outcome = result.map_err(|held| bucket.refuse_held(held));
     }
 
-    // A hidden version frees no space.
+    // If the version was only hidden because a snapshot needs it, do not report its space as freed.
     removed.head.take_if(|_| edit.state().hides(id));
     Ok(outcome.map(|()| removed))
 }

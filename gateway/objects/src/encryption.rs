@@ -1,4 +1,5 @@
-//! Server-side encryption: which key wraps the data key of a body, and what its metadata may reveal.
+//! Server-side encryption: decides which key wraps (encrypts) a body's data key, and what the object's metadata may reveal about
+//! its content.
 //!
 //! The coordinator encrypts bodies, and the KMS wraps their keys. With SSE-C and SSE-KMS, stored digests must not let anyone
 //! confirm a guess of the content. So ETags are keyed hashes, and checksums are encrypted.
@@ -20,7 +21,8 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::{Extensions, ObjectHead, OpenUpload, StoredChecksum};
 use ringfort_wire::environment::Environment;
 
-/// How the client named the key of an SSE-KMS object or upload, and whether it asked for a bucket key. Only responses use it.
+/// Stores two SSE-KMS details of an object or upload: the KMS key id as the client spelled it, and whether the client asked for
+/// an S3 Bucket Key. They are only echoed in responses.
 const KMS_LABEL: Extension<(Option<String>, bool)> = Extension::new(ExtensionTag::KMS_LABEL);
 const ETAG_CONTEXT: &str = "ringfort etag v1";
 const CHECKSUM_CONTEXT: &[u8] = b"checksum";
@@ -121,7 +123,8 @@ impl ObjectHandle<'_> {
         Ok(version.cipher.open_checksums(&mut version.head.checksums)?)
     }
 
-    /// The encryption of new objects whose request names none: the bucket's default, or else the operator's.
+    /// Returns the encryption for new objects whose request specifies none: the bucket's default, or else the default that the
+    /// operator has configured.
     #[must_use]
     pub fn default_encryption(&self) -> Option<&ManagedEncryption> {
         let setting = self.bucket.settings.encryption.as_deref();
@@ -180,7 +183,8 @@ impl ObjectHandle<'_> {
             .boxed();
         let envelope = match wrapping.await {
             Ok(envelope) => envelope,
-            // The key that failed may come from a stale copy of the bucket's default encryption.
+            // The KMS key that failed may have come from outdated bucket settings. If the bucket has changed, make the caller
+            // start over.
             Err(_) if self.objects.catalog.has_changed(self.bucket).await? => {
                 return Err(OperationError::BucketChanged);
             }
@@ -236,9 +240,11 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// The cipher of an open upload. A request may repeat the encryption that the upload began with, but not change it.
+    /// Returns the cipher of an open multipart upload. A request may repeat the encryption that the upload began with, but not
+    /// change it.
     ///
-    /// As on AWS, listing and completing need the customer's key only if the upload began with a checksum algorithm.
+    /// As on AWS, ListParts and CompleteMultipartUpload need the customer's key only if the upload began with a checksum
+    /// algorithm.
     pub(crate) async fn upload_cipher(
         &self,
         upload: &OpenUpload,
@@ -270,8 +276,8 @@ impl ObjectHandle<'_> {
         self.open_cipher(stored.as_ref(), customer, usage).await
     }
 
-    /// Decrypts the checksums in the stored result of an earlier try. That try succeeded, so if the key is unavailable, the
-    /// checksums are omitted and the retry still succeeds.
+    /// Decrypts the checksums in `receipt`, the stored result of an earlier try of this request. If the data key is unavailable,
+    /// the checksums are omitted: the earlier try succeeded, so the retry must not fail.
     pub(crate) async fn open_receipt(
         &self,
         receipt: &mut WriteReceipt,
@@ -328,7 +334,8 @@ fn describe(key: &StoredKey, extensions: &Extensions) -> Option<ManagedEncryptio
         return Some(ManagedEncryption::default());
     };
     let (spelled, bucket_key) = extensions.get(KMS_LABEL).ok().flatten().unwrap_or_default();
-    // Use the client's spelling only if it still names the same key. A rewrite may have re-encrypted the object with another.
+    // Report the KMS key id as the client spelled it only if it still names the object's key. A background rewrite may have
+    // re-encrypted the object with another key.
     let spelled = spelled.filter(|id| KeyName::from_key_id(id).is_ok_and(|name| name == key));
     Some(ManagedEncryption {
         algorithm: SseAlgorithm::Kms,

@@ -11,8 +11,8 @@ use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Removes a version. If a snapshot is the only obstacle, hides the version instead. Replicated deletions and discards use
-    /// this.
+    /// Removes a version. If only a snapshot prevents that, hides the version from the bucket instead, so that the snapshot can
+    /// still show it. This is used when a deletion is replicated or a version is discarded.
     #[boxed]
     pub async fn erase(
         &self,
@@ -33,7 +33,8 @@ impl ObjectHandle<'_> {
         self.remove_one(id, condition, rights, None).await
     }
 
-    /// Frees the hidden versions that no snapshot or recovery holds. Returns their sizes.
+    /// Frees the key's hidden versions, which are deleted but still stored, unless a snapshot or a recovery still needs them.
+    /// Returns the sizes of the freed versions.
     #[boxed]
     pub async fn free_hidden(&self) -> Result<Vec<u64>, OperationError> {
         let mut freed = Vec::new();

@@ -1,4 +1,4 @@
-//! Connects commits to the change feed.
+//! Records the events of each commit, and publishes them to the bucket's change feed (its log of changes).
 
 use crate::ObjectHandle;
 use ringfort_catalog::Bucket;
@@ -9,9 +9,10 @@ use ringfort_coordinator::{
 use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
-/// A register value that may have an outbox: a list of events that are stored with the value until they are published.
+/// A stored value that may have an outbox: a list of events that are stored with the value until they are published.
 pub(crate) trait EventHolder: Sized {
-    /// Adds the events of a write to this new value. `rows` are the version rows that the same proposal writes first.
+    /// Adds the events of a write to this new value. `rows` are the separately stored versions that the same commit writes before
+    /// this value.
     ///
     /// # Errors
     /// If the outbox is full.
@@ -59,7 +60,7 @@ impl EventHolder for KeyState {
     }
 }
 
-/// Adds the events of a change, if it writes a value.
+/// Adds the events that `change` causes to the value that it writes. Does nothing if it writes no value.
 pub(crate) fn record<S: EventHolder, R>(
     recorder: &Recorder<'_>,
     seen: &Seen<'_, S>,
@@ -97,7 +98,7 @@ impl<'a> ObjectHandle<'a> {
         let is_visible =
             swap.class_change.is_some() || swap.new.tier_restore() != swap.old.tier_restore();
         let recorder = object.recorder().filter(|_| is_visible);
-        // If the key's event outbox is full, the swap is refused. The next lifecycle pass tries again.
+        // If the key has too many unpublished events to add another, the change is refused. The next lifecycle pass tries again.
         let record = |edit: &mut VersionEdit<'_>| {
             recorder
                 .as_ref()
@@ -114,7 +115,8 @@ impl<'a> ObjectHandle<'a> {
     }
 }
 
-/// Publishes the events in a key's full outbox, so that the write can be tried again.
+/// Publishes a key's pending events. Call this when a write failed because the key had no room for more events, and then retry
+/// the write.
 pub(crate) async fn make_room(recorder: Option<&Recorder<'_>>) -> Result<(), OperationError> {
     match recorder {
         Some(recorder) => Ok(Box::pin(recorder.make_room()).await?),

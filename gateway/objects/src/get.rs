@@ -1,4 +1,4 @@
-//! Finds the version of a key that a read names.
+//! Finds the object version that a read request asks for.
 
 use crate::encryption::BodyCipher;
 use crate::{ATTEMPTS_MAX, ObjectHandle};
@@ -20,7 +20,7 @@ pub struct ObjectVersion {
     pub head: Box<ObjectHead>,
     /// The version id that clients see.
     pub version: VersionId,
-    /// The register that holds this version.
+    /// The storage key under which this version's metadata is kept.
     pub row: RowKey,
     /// The body, if it is small enough to be stored with the metadata and the caller asked for it.
     pub inline: Bytes,
@@ -30,7 +30,7 @@ pub struct ObjectVersion {
 
 impl ObjectHandle<'_> {
     /// Finds the named version, or else the newest, by a linearizable read. Set `wants_body` if the body will be read afterwards.
-    /// In a snapshot, only the version that was current at the time can be found.
+    /// If this handle addresses a snapshot, only the version that was current when the snapshot was taken can be found.
     ///
     /// # Errors
     /// `NoSuchKey`, `NoSuchVersion`, or S3's error for a delete marker.
@@ -117,8 +117,8 @@ impl ObjectHandle<'_> {
         Ok(Some(found.ok_or_else(absent)?))
     }
 
-    /// Reads version `id` from the row in which the key's `state` places it. Returns whether the version was still there, and its
-    /// object unless it is a delete marker.
+    /// Reads version `id`. The newest version is part of the key's `state`, and each older one is stored in a row of its own.
+    /// Returns whether the version still exists, and the object unless the version is a delete marker.
     async fn read_at(
         &self,
         mut state: KeyState,
@@ -135,8 +135,8 @@ impl ObjectHandle<'_> {
             state = state.resolve_kept_row(id, read.state).unwrap_or_default();
             inline = read.body;
         } else if wants_body && state.inline_len() > 0 {
-            // Fetch the inline body only now that this is known to be the wanted version. That keeps a snapshot readable if the
-            // body of a later version is lost.
+            // The earlier read left out the inline body (a small body stored with the metadata). Fetch it only now that we know
+            // that this is the wanted version. That keeps a snapshot readable if the body of a later version is lost.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
             state = read.state.unwrap_or_default();
             inline = read.body;
@@ -168,8 +168,9 @@ impl ObjectHandle<'_> {
         let bucket = self.bucket;
         let key = self.key;
         let mut row = self.row();
-        // If a version is named, fetch the inline body only once that version turns out to be the newest. An older version must
-        // stay readable if the body of the newest one is lost.
+        // A small body of the newest version is stored inline with the key's state. If the request names a version, fetch that
+        // body only once the named version turns out to be the newest. An older version must stay readable if the body of the
+        // newest one is lost.
         let mut read = coordinator
             .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
             .await?;

@@ -18,7 +18,7 @@ use ringfort_types::manifest::{KeyState, ObjectHead, OpenUpload};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The objects of a cluster. Cheap to clone.
+/// The entry point for reading and changing a cluster's objects. Cheap to clone.
 #[derive(Clone)]
 pub struct Objects {
     pub(crate) catalog: Catalog,
@@ -33,7 +33,7 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// The objects in the buckets of this catalog.
+    /// Creates the object layer for the buckets in `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog) -> Self {
         Self {
@@ -49,7 +49,7 @@ impl Objects {
         }
     }
 
-    /// Sets how long a day of lifecycle rules lasts.
+    /// Sets the length of the "day" in which lifecycle rules count. Tests shorten it.
     #[must_use]
     pub fn with_lifecycle_day(mut self, length: Duration) -> Self {
         self.lifecycle_day = LifecycleDay::lasting(length);
@@ -63,28 +63,29 @@ impl Objects {
         self
     }
 
-    /// Sets the encryption of new objects for which neither request nor bucket names one.
+    /// Sets the encryption that new objects get if neither the request nor the bucket specifies any.
     #[must_use]
     pub fn with_default_encryption(mut self, encryption: Option<ManagedEncryption>) -> Self {
         self.default_encryption = encryption;
         self
     }
 
-    /// Uses the change feeds of this process's gateway, so that a write wakes their consumers at once.
+    /// Shares the gateway's change feeds (the buckets' event logs), so that a write immediately wakes the feeds' consumers in
+    /// this process.
     #[must_use]
     pub fn with_feeds(mut self, feeds: Feeds) -> Self {
         self.feeds = feeds;
         self
     }
 
-    /// Reuses the tier connections of this process's gateway.
+    /// Shares the gateway's connections to tiers (remote stores), instead of opening separate ones.
     #[must_use]
     pub fn with_tier_stores(mut self, stores: TierStores) -> Self {
         self.tier_stores = stores;
         self
     }
 
-    /// The stores that hold tiered bodies.
+    /// The clients for tiers: remote stores to which bodies can be moved.
     #[must_use]
     pub fn tier_stores(&self) -> &TierStores {
         &self.tier_stores
@@ -96,7 +97,7 @@ impl Objects {
         &self.catalog
     }
 
-    /// How long a day of lifecycle rules lasts.
+    /// The length of the "day" in which lifecycle rules count. Tests shorten it.
     #[must_use]
     pub fn lifecycle_day(&self) -> LifecycleDay {
         self.lifecycle_day
@@ -156,7 +157,7 @@ pub struct ObjectHandle<'a> {
 }
 
 impl<'a> ObjectHandle<'a> {
-    /// The key's state, by a linearizable read.
+    /// Reads the key's current state. The read is linearizable.
     pub async fn state(&self) -> Result<KeyState, OperationError> {
         let row = self.row();
         let read = self
@@ -165,7 +166,8 @@ impl<'a> ObjectHandle<'a> {
         Ok(read.await?.state.unwrap_or_default())
     }
 
-    /// Starts the digest that recognises retries of the actor's request on this key. Each operation adds its own arguments.
+    /// Starts hashing the actor's request and this key, so that a retry can be recognised by having the same hash. Each operation
+    /// adds its own arguments to the returned hasher.
     #[must_use]
     pub fn invocation(&self) -> Invocation {
         self.actor.invocation(self.bucket).with(self.key.as_bytes())
@@ -217,13 +219,14 @@ impl<'a> ObjectHandle<'a> {
         self.coordinator().environment().now_ms()
     }
 
-    /// The key's register, which holds its newest version.
+    /// Returns the storage key of this object key's state, which includes its newest version.
     #[must_use]
     pub fn row(&self) -> RowKey {
         RowKey::object(self.bucket.reference.id, self.key.clone())
     }
 
-    /// The id of the version that was written at `ballot`, if the bucket is versioned.
+    /// Returns the version id that clients see for a new version, or `None` if the bucket is unversioned. `ballot` identifies the
+    /// consensus write that created the version.
     pub(crate) fn version_at(&self, ballot: Ballot) -> Option<VersionId> {
         match self.bucket.versioning {
             Versioning::Unversioned => None,

@@ -1,5 +1,5 @@
-//! Hidden uploads let a job take as long as it needs to store the body of a new version. Clients cannot see such an upload. While
-//! it is open, garbage collection spares its chunks.
+//! A hidden upload is an internal upload that clients cannot see. While it is open, garbage collection spares its chunks. So a
+//! job can take as long as it needs to store the body of a new version.
 
 use crate::{CommitOutcome, Mutation, ObjectHandle, PendingChunks};
 use ringfort_catalog::failure::OperationError;
@@ -11,7 +11,8 @@ use ringfort_types::alias::Alias;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 
 impl ObjectHandle<'_> {
-    /// Opens a hidden upload for a copy of `source`. Any earlier hidden upload for the same source is ended, and its space freed.
+    /// Opens an internal upload, invisible to clients, which keeps garbage collection away from the new chunks while version
+    /// `source` is being copied. Any earlier such upload for the same source is ended, and its space freed.
     pub async fn open_hidden_upload(
         &self,
         source: &VersionId,
@@ -24,7 +25,8 @@ impl ObjectHandle<'_> {
         Ok(opened.await?.ok_or_else(S3Error::kept_changing)?)
     }
 
-    /// Commits a version whose body, if any, belongs to `owner`. The mutation must call [`end_hidden_upload`].
+    /// Commits a new version. `owner` is the operation or internal upload that stored the version's body, if it has one. The
+    /// mutation must call [`end_hidden_upload`].
     pub(crate) async fn commit_owned(
         &self,
         owner: Option<BodyOwner>,
@@ -47,8 +49,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Ends the hidden upload `owner` in the key's state. Fails if it has ended already, because garbage collection may then have
-/// deleted its chunks.
+/// Removes the internal upload `owner`, which has protected a new body's chunks, from the key's state. Fails if the upload has
+/// already ended, because garbage collection may then have deleted the chunks.
 pub(crate) fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
     if let BodyOwner::Upload(_) = owner {
         let mut rewrites = state.rewrites();

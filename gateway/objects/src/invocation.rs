@@ -4,7 +4,8 @@
 //! a client that reuses an id is never told of a different request's success. Without an id there is no digest, and a retry
 //! counts as a new request.
 //!
-//! Digests are stored, and a retry may reach another release. So the bytes that are hashed here must never change.
+//! Digests are stored, and a retry may reach a gateway that runs another Ringfort release. So the bytes that are hashed here must
+//! never change.
 
 use ringfort_s3::access_list::RequestedAcl;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
@@ -106,7 +107,8 @@ impl Invocation {
         self.with(&[])
     }
 
-    /// Adds labels. Without labels, the digest matches that of a release that predates labels.
+    /// Adds an object's labels, such as its tags and lock. Adds nothing if there are none, so that the digest matches the one
+    /// computed by Ringfort releases that had no labels.
     pub fn with_labels(self, labels: &Extensions) -> Self {
         labels.iter().fold(self, |digest, (tag, bytes)| {
             digest.with(&tag.to_le_bytes()).with(bytes)

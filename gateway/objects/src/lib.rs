@@ -3,8 +3,9 @@
 //! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through `ObjectHandle::commit` or, for existing
 //! versions, [`ObjectHandle::commit_edit`]. Every body goes through the module `body`. Authorization is the caller's job.
 //!
-//! Background services live in crates above this one: rewrites, tiers and lifecycle. They change how a version is stored through
-//! [`swap`]. A read needs none of them, because [`tier_store`] fetches the bodies that are in a tier.
+//! The background services (rewrites, tiering and lifecycle rules) live in crates that depend on this one. They change how a
+//! version is stored through [`swap`]. Reads do not depend on those crates, because [`tier_store`] fetches the bodies that were
+//! moved to a tier (a remote store).
 
 mod actor;
 mod body;
@@ -64,5 +65,5 @@ use actor::SystemFor;
 use commit::{CommitResult, CommitRound, Mutation, PendingChunks};
 use mutation::NewObject;
 
-/// How many times an operation starts over because its bucket or its key changed under it.
+/// The most attempts that an operation makes if its bucket or its key keeps changing concurrently.
 pub const ATTEMPTS_MAX: usize = 6;

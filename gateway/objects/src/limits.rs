@@ -23,7 +23,7 @@ pub fn check_put_size(size: u64) -> Result<(), S3Error> {
         .with_extra("MaxSizeAllowed", PUT_BYTES_MAX.to_string()))
 }
 
-/// Refuses a size above the limit for one copy.
+/// Refuses a copy request that would copy more than `PUT_BYTES_MAX` bytes.
 pub(crate) fn check_copy_size(size: u64) -> Result<(), S3Error> {
     if size <= PUT_BYTES_MAX {
         return Ok(());

@@ -26,7 +26,7 @@ impl Objects {
         }
     }
 
-    /// A page of versions. A snapshot has one version of each object, and no delete markers.
+    /// Lists a page of versions. A snapshot has one version of each object, and no delete markers.
     pub async fn list_versions(
         &self,
         bucket: &Bucket,

@@ -13,8 +13,8 @@ pub fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> Afte
     }
 }
 
-/// Returns the position after the `start-after` key of ListObjectsV2. Unlike a marker, `a/b` does not skip the common prefix
-/// `a/`, which is still listed if it has later keys.
+/// Returns the position after the `start-after` key of ListObjectsV2. For example, starting after `a/b` still lists the common
+/// prefix `a/` if later keys lie under it. A marker `a/b` would skip that prefix.
 pub fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match after_marker(key, prefix, delimiter) {
         After::Prefix(folded) if folded != key => After::Key(key.to_owned()),

@@ -23,7 +23,7 @@ use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, OpenUpload, Up
 use ringfort_types::merge::Origin;
 use std::collections::HashSet;
 
-/// An object that is about to become a version. The commit sets its version, its date and its default retention.
+/// An object that is about to become a version. The commit sets its version id, its date and its default retention.
 pub(crate) struct NewObject {
     pub(crate) head: ObjectHead,
     pub(crate) inline: Bytes,
@@ -48,7 +48,8 @@ pub(crate) struct Provenance<'a> {
     pub(crate) origin: Option<&'a Origin>,
 }
 
-/// Decides, from the value that a proposal has just read, whether to remove an object or an upload.
+/// A predicate that decides whether to remove an object or an upload. It runs during the commit, and gets the key's state as the
+/// commit has just read it.
 pub type RemovalFilter<'a, T> = &'a (dyn Fn(&T, &Seen<'_, KeyState>) -> bool + Sync);
 
 /// A change to a key.
@@ -218,7 +219,7 @@ impl CommitRound<'_, KeyState> {
     }
 
     /// Deletes the current object for a lifecycle rule. If the object was replicated from another site, the delete marker is not
-    /// sent back there: this site's rules must not hide the original.
+    /// sent back to that site, because our lifecycle rules must not hide the original object there.
     fn expire<R>(&self, state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let origin = state.origin().map(|replica| Origin {
             sites: replica.sites,
@@ -356,7 +357,7 @@ impl CommitRound<'_, KeyState> {
     }
 }
 
-/// Checks a write's condition against the register's value.
+/// Checks a write's condition against the key's current state.
 pub(crate) fn check_condition(
     condition: &WriteCondition,
     state: Option<&KeyState>,

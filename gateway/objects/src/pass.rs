@@ -1,4 +1,5 @@
-//! Runs a pass over one bucket or all of them: takes the lease, visits page after page, and saves the cursor.
+//! Runs a background job's pass over one bucket or all buckets. It takes the job's lease so that other gateways do not duplicate
+//! the work, processes page after page, and saves its progress.
 
 use crate::Objects;
 use ringfort_catalog::{Record, Register};
@@ -9,9 +10,9 @@ use ringfort_wire::transport::Lane;
 /// A background job that works through buckets page by page. After a crash or an error, the pages since the last checkpoint are
 /// visited again.
 pub trait BucketPass: Sync {
-    /// The job's stored record, which holds its lease and its cursor.
+    /// The job's stored state, which says which gateway is working on the job (the lease) and how far it has got (the cursor).
     type Record: Record;
-    /// The position, and the counts so far.
+    /// The job's progress: where to continue, and its statistics so far.
     type Cursor: Clone + Send + Sync;
 
     /// Whether the job pauses between pages while clients are active.
@@ -26,13 +27,13 @@ pub trait BucketPass: Sync {
     /// Returns the lease in the record. It marks which gateway works on the job.
     fn lease(record: &mut Self::Record) -> &mut Lease;
 
-    /// Puts the cursor into the record.
+    /// Copies the progress in `cursor` into the job's stored state, `record`.
     fn store(&self, record: &mut Self::Record, cursor: &Self::Cursor, is_done: bool);
 }
 
 impl Objects {
-    /// Writes `record` under a new lease, and works on the pass for a while, as [`run_steps`] does. The record must still have the
-    /// lease that was read from the register.
+    /// Claims the job for this gateway by saving `record` with a new lease, and then works on the pass for a while, as
+    /// [`run_steps`] does. The caller must not have changed the lease in `record` since reading it from `register`.
     #[boxed]
     pub async fn run_pass<P: BucketPass>(
         &self,

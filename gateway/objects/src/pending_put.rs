@@ -45,7 +45,8 @@ impl PendingPut {
             .await?;
         let is_alike = |before: &StoredKey| self.cipher.protects_like(before);
         if self.is_key_shared && !head.body.key().is_some_and(is_alike) {
-            // The copy is no longer protected like its source, so it has to start over with a data key of its own.
+            // This copied object shares its source's data key, but the new settings protect the key differently than the source
+            // does. So the copy request has to start over with a fresh data key.
             return Err(OperationError::BucketChanged);
         }
 
@@ -68,7 +69,8 @@ impl PendingPut {
                 }
             };
         } else if wrapped.is_some() {
-            // The bucket now requires encryption, but the chunks are plaintext because the transfer began below feature level 3.
+            // The bucket now requires encryption, but the chunks are plaintext because the cluster was below feature level 3 when
+            // the transfer began. So the request has to start over.
             return Err(OperationError::BucketChanged);
         }
 

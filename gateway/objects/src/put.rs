@@ -1,4 +1,4 @@
-//! Stores an object in one piece: from a byte stream, or as a copy of another.
+//! Stores an object without a multipart upload, either from a byte stream (PutObject) or from another object (CopyObject).
 
 use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
@@ -26,8 +26,8 @@ use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-/// A signed request is valid for 15 minutes before and after its time. An object older than twice that was not written by an
-/// earlier delivery of the same request.
+/// How long after a write a duplicate of the same request may still arrive. A signature is valid from 15 minutes before its
+/// timestamp until 15 minutes after it, so two deliveries are at most 30 minutes apart.
 const RESEND_WINDOW_MS: u64 = 31 * 60 * 1000;
 
 /// How to store an object.
@@ -48,7 +48,7 @@ pub struct PutOptions {
     pub length_slack: u64,
 }
 
-/// The object that a copy reads. The caller must have authorized the read.
+/// The object that CopyObject or UploadPartCopy reads. The caller must have authorized the read.
 pub struct SourceObject {
     /// The source's bucket.
     pub bucket: Arc<Bucket>,
@@ -175,8 +175,8 @@ impl ObjectHandle<'_> {
         Ok(())
     }
 
-    /// Avoids needless copying. Returns the result of an earlier try that has stored the copy, and fails if the condition is
-    /// already false. Returns `None` if the copy should go ahead.
+    /// Checks whether a CopyObject can be answered without copying any data. Returns the stored result if an earlier try of the
+    /// request succeeded, and fails if the write's condition is already false. Returns `None` if the copy should go ahead.
     async fn precheck_copy(
         &self,
         options: &PutOptions,
@@ -190,8 +190,8 @@ impl ObjectHandle<'_> {
         }
 
         let state = self.state().await?;
-        // Recognising a retry needs the copy's ETag, which is not known yet. But if an earlier try created the current object,
-        // the ETag is that object's.
+        // A retry is recognised by a hash that includes the new object's ETag, which is not known before copying. So try the ETag
+        // of the current object, which is the right one if an earlier try created that object.
         if let Some(head) = &state.head
             && let Some(invocation) =
                 self.put_invocation(options, content.unwrap_or(&head.etag), size)
@@ -209,11 +209,12 @@ impl ObjectHandle<'_> {
 
     async fn precheck_object_quota(&self, size: u64) -> Result<(), OperationError> {
         if self.actor.retry_status() == RetryStatus::Retry {
-            // An earlier try may have stored the object and used up the quota. Its retry must still succeed.
+            // Skip the early check for a retry. An earlier try may have stored the object and used up the quota, and the retry
+            // must still succeed.
             return Ok(());
         }
         let exact = async {
-            // Only a write that is close to its quota pays for this read.
+            // This read happens only if the write comes close to exceeding a quota.
             let state = self.state().await.ok()?;
             Some(usage_delta(self.bucket.versioning, Some(&state), size))
         };
@@ -313,8 +314,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether an object written at `modified_ms` may come from this same call. Even a first try can arrive twice, if a proxy resends
-/// it.
+/// Whether an object written at `modified_ms` may have been written by an earlier delivery of the current request. Even a first
+/// try can arrive twice, if a proxy resends it.
 fn may_be_own_write(status: RetryStatus, modified_ms: u64, now_ms: u64) -> bool {
     match status {
         RetryStatus::Untracked => false,

@@ -68,7 +68,7 @@ impl WriteReceipt {
 }
 
 impl ObjectHandle<'_> {
-    /// The result of a commit that has stored `head`, now or in an earlier try.
+    /// Builds the client's result for a commit that stored the object `head`, or found that an earlier try had stored it.
     pub(crate) fn result_of_commit(
         &self,
         committed: &CommitResult<KeyState>,

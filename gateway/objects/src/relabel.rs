@@ -13,8 +13,8 @@ use ringfort_types::id::InvocationDigest;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
 impl ObjectHandle<'_> {
-    /// Changes the newest or the named version if the condition holds, and returns its id. `change` may be called many times; it
-    /// returns whether it has changed anything.
+    /// Applies `change` to the metadata of the named version, or else the newest, if `condition` holds. Returns the version's id.
+    /// `change` may be called several times, and must return whether it changed anything.
     pub async fn relabel(
         &self,
         named: Option<&VersionId>,

@@ -18,12 +18,13 @@ struct ResumableRead {
     bucket: BucketName,
     key: ObjectKey,
     version: Ballot,
-    /// The owner of the chunks that `body` reads.
+    /// The write that created the chunks which `body` reads. If the version has a different owner later, it has been rewritten.
     owner: BodyOwner,
-    /// The data key, as stored and unwrapped. A body that is only moved keeps its key, and with SSE-C we could not unwrap it
-    /// again without the client.
+    /// The body's data key, in both its stored and its unwrapped form. It is reused if the body is moved without being
+    /// re-encrypted. That is essential with SSE-C, where unwrapping the key again would need the client's key.
     data_key: Option<(StoredKey, DataKey)>,
-    /// Whether `body` reads a local copy made by RestoreObject. If that fails, the original in the tier can still be read.
+    /// Whether `body` reads a local copy made by RestoreObject. If that fails, the original in the tier (the remote store) can
+    /// still be read.
     is_restored_copy: bool,
     remaining: Range<u64>,
     body: BodyStream,
@@ -94,7 +95,7 @@ impl ResumableRead {
             Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),
             _ => object.data_key_of(&head).await?,
         };
-        // A rewrite never turns chunks into an inline body.
+        // Pass no inline bytes, because a body that was stored in chunks is never rewritten as an inline body.
         self.body = object.plaintext(&head, Bytes::new(), self.remaining.clone(), key);
         self.owner = head.owner;
         Ok(true)

@@ -1,6 +1,6 @@
 //! Searches for objects, and reads the details that a listing lacks: tags and metadata.
 //!
-//! There is no index. A page is one listing, and at most one read for each of its entries.
+//! There is no index. Each page of results costs one listing, plus at most one read per listed object.
 
 use crate::list_position::{from_payload, to_payload};
 use crate::{Actor, Objects, System};
@@ -23,8 +23,8 @@ const READS_AT_ONCE: usize = 16;
 pub type MayReadTags<'a> = &'a (dyn Fn(&str, &Tags) -> bool + Sync);
 
 impl Objects {
-    /// Reads the metadata of each listed key, or of the version named with it. An entry is `None` if it was deleted after the
-    /// listing.
+    /// Reads the metadata for the entries of a listing, each given as a key and an optional version id. An entry is `None` if it
+    /// was deleted after the listing.
     #[boxed]
     pub async fn listed_heads(
         &self,
@@ -114,7 +114,7 @@ impl Objects {
                 page.withheld += 1;
                 continue;
             }
-            // The key may have been overwritten since the listing.
+            // Use the metadata that was just read, because the key may have been overwritten since the listing.
             let object = FoundObject {
                 key: candidate.key,
                 bytes: head.size,
@@ -183,7 +183,7 @@ mod tests {
         }
 
         let mut request = SearchRequest {
-            // The prefix excludes the catalog's own rows, which the test node lists too.
+            // The test node's listings also include the catalog's internal entries. The prefix filters them out.
             prefix: "x".into(),
             name: Some("*.jpg".into()),
             tags: vec![WantedTag {

@@ -1,8 +1,9 @@
 //! Lets a write continue if a snapshot of its bucket is taken or deleted meanwhile, so that scheduled snapshots fail no requests.
 //!
-//! The write's next attempt finds out whether the earlier one was applied, and otherwise writes under the bucket's new
-//! generation. That is safe only for snapshots. After any other change to the bucket, an earlier attempt must not be
-//! acknowledged: the bucket may have been deleted as empty, or handed over to another site.
+//! Such a change raises the bucket's generation counter, so storage nodes reject the write. The next attempt finds out whether
+//! the earlier one was applied, and otherwise writes under the new generation. That is safe only if nothing but snapshots has
+//! changed. After any other change to the bucket, an earlier attempt must not be acknowledged: the bucket may have been deleted
+//! as empty, or handed over to another site.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

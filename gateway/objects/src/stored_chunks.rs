@@ -8,7 +8,7 @@ use ringfort_coordinator::{
 use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::FRAME_BYTES;
 
-/// The most that an export reads at once while memory is short.
+/// The most bytes that are read at once when chunks are sent to another cluster and memory is short.
 const SHORT_PIECE_BYTES: u32 = 1 << 20;
 
 /// Yields each chunk in one piece, checked against its digest. The stream waits for free memory, so drop each chunk before asking
@@ -25,7 +25,7 @@ pub fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
     }))
 }
 
-/// Presents an encrypted inline body as a single chunk.
+/// Presents an encrypted inline body (a small body stored with the metadata) as a single chunk.
 pub(crate) fn inline(
     head: &ObjectHead,
     body: &Bytes,
@@ -36,8 +36,8 @@ pub(crate) fn inline(
 
 /// Streams encrypted chunks in the format that another cluster imports. Returns the stream's length, and the stream.
 ///
-/// An import waits for free memory. If exports could take all of it, two clusters that replicate to each other would deadlock. So
-/// an export gets only the memory that a download would, and continues one frame at a time when that runs out.
+/// Receiving chunks waits for free memory. If sending them could take all memory, two clusters that replicate to each other would
+/// deadlock. So an export gets only the memory that a download would, and continues one frame at a time when that runs out.
 pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, BodyStream) {
     let lengths = chunks
         .iter()
@@ -72,7 +72,8 @@ async fn next_piece(
 
 /// Reserves memory for up to `left` bytes, without waiting. Returns the length that was granted, and the reservation.
 fn reserve_piece(coordinator: &Coordinator, left: u32) -> (u32, Reservation) {
-    // Take the whole rest only if twice as much is free. With a very low memory limit, one chunk could otherwise starve imports.
+    // Read the whole rest of the chunk only if twice that much memory is free. With a very low memory limit, one outgoing chunk
+    // could otherwise leave no memory for incoming ones.
     let mut len = match coordinator.try_reserve_buffer(2 * left as usize) {
         Some(_) => left,
         None => left.min(SHORT_PIECE_BYTES),

@@ -1,4 +1,4 @@
-//! The object layer on its own, without HTTP.
+//! Tests of the object layer on its own, without HTTP.
 
 use crate::{ObjectHandle, Objects, PutOptions, PutResult, StreamSource, System};
 use bytes::Bytes;
@@ -25,7 +25,7 @@ pub(crate) async fn new_bucket(catalog: &Catalog, versioning: Versioning) -> Buc
         .await
         .unwrap();
     let mut bucket = Arc::unwrap_or_clone(catalog.bucket(&name).await.unwrap().unwrap());
-    // The test node only knows generation 0 of a bucket.
+    // The generation counts changes to a bucket's settings. Reset it, because the test node knows only generation 0.
     bucket.reference.generation = Generation(0);
     bucket.versioning = versioning;
     bucket

@@ -31,8 +31,9 @@ impl ObjectHandle<'_> {
 
     /// Like [`Self::resolve_alias`], given the key's state.
     ///
-    /// An alias is a row that maps an imported id to an internal one. It is written just before its version stops being the
-    /// newest, so it must be read after the key's state.
+    /// An alias is a stored row that maps an imported id to an internal one. A version gets its alias only just before a newer
+    /// version replaces it. So the key's state must be read first and the alias second, or a concurrent write could make both
+    /// reads miss the version.
     pub(crate) async fn resolve_alias_in(
         &self,
         state: &KeyState,

@@ -11,7 +11,7 @@ use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, ObjectSummary};
 use ringfort_wire::task::boxed;
 
-/// A walk continues after this version.
+/// The key and the internal id of the version after which a walk continues.
 pub type Position = (ObjectKey, Ballot);
 
 /// A page of versions, and the position at which to continue (`None` at the end). A long run of removed versions yields empty
@@ -37,9 +37,10 @@ pub struct WalkedVersion {
     /// The version's id in the store that it was copied from, if any.
     pub original_id: Option<String>,
     pub is_latest: bool,
-    /// `None` for a delete marker.
+    /// The object's summary, or `None` if the version is a delete marker.
     pub object: Option<ObjectSummary>,
-    /// The bucket generations in which the version was written and replaced. They decide which snapshots hold it.
+    /// When the version was written and replaced, measured by the bucket's generation counter. This determines which snapshots
+    /// contain the version.
     pub stamp: Stamp,
 }
 
@@ -70,7 +71,7 @@ impl<'a> VersionWalk<'a> {
         }
     }
 
-    /// The next page, without delete markers.
+    /// Lists the next page of versions, leaving out delete markers.
     pub async fn objects(&self, after: Option<Position>) -> Result<WalkedPage, ReadError> {
         let after = after.map(|(key, id)| AfterVersion::Version(key, id));
         let after = after.unwrap_or(AfterVersion::Key(After::Start));
@@ -79,7 +80,7 @@ impl<'a> VersionWalk<'a> {
         Ok((versions, next))
     }
 
-    /// The next page.
+    /// Lists the next page of versions, including delete markers.
     #[boxed]
     pub async fn versions(&self, after: AfterVersion) -> Result<WalkedPage, ReadError> {
         let coordinator = self.coordinator;

@@ -1,4 +1,4 @@
-//! A request's body: read with a timeout and at the pace of its rate limits.
+//! Reads a request's body, subject to a timeout and to the request's rate limits.
 
 use super::form::FormFile;
 use crate::config::GatewayConfig;
@@ -33,7 +33,7 @@ pub(crate) struct BodyProgress {
 }
 
 impl BodyProgress {
-    /// Whether nothing of the body is left on the connection.
+    /// Whether the whole request body has been read from the connection.
     pub(crate) fn is_at_end(&self) -> bool {
         self.is_at_end.load(Ordering::Relaxed)
     }
@@ -60,7 +60,7 @@ impl BodyProgress {
         let _ = tokio::time::timeout(DISCARD_MAX, discard).await;
     }
 
-    /// Tells hyper that nobody will read the rest.
+    /// Drops the unread rest of the body, which tells hyper that nobody will read it.
     pub(crate) fn abandon_rest(&self) {
         *self.rest.lock() = None;
     }
@@ -68,7 +68,7 @@ impl BodyProgress {
 
 /// A request's body as it arrives.
 pub(crate) struct RequestBody {
-    /// The body from hyper. Only `drop` takes it out.
+    /// The body from hyper. It is always `Some` until `drop` takes it.
     body: Option<hyper::body::Incoming>,
     pub(crate) progress: Arc<BodyProgress>,
     timeout: BodyTimeout,
@@ -79,8 +79,9 @@ pub(crate) struct RequestBody {
     pub(super) file: Option<FormFile>,
 }
 
-/// How long a client may keep the body's reader waiting: it must send a minimum number of bytes in each window of waiting time,
-/// and never be silent for longer than a window. The caller supplies all times.
+/// Detects clients that send a request body too slowly. The time spent waiting for the client is divided into windows. The client
+/// must send a minimum number of bytes in each window, and must never be silent for longer than one window. This type reads no
+/// clock: the caller supplies all durations.
 struct BodyTimeout {
     window: Duration,
     window_min_bytes: u64,
@@ -106,8 +107,8 @@ impl BodyTimeout {
         is_enough
     }
 
-    /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts, so a slow disk cannot time it
-    /// out.
+    /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts, so a slow disk cannot make the
+    /// client time out.
     fn record_arrival(&mut self, silence: Duration, bytes: u64) {
         self.waited += silence;
         self.window_bytes += bytes;
@@ -281,7 +282,8 @@ mod tests {
             timeout.record_arrival(Duration::ZERO, bytes);
             assert_eq!(silence_borne(&mut timeout), 20 * SECOND, "{bytes}");
         }
-        // A silence that begins in the middle of a window with enough bytes also gets one full window.
+        // If the client sends enough bytes and falls silent in the middle of a window, it also times out after exactly one window
+        // of silence.
         let mut timeout = timeout();
         timeout.record_arrival(15 * SECOND, 10_000);
         assert_eq!(silence_borne(&mut timeout), 20 * SECOND);

@@ -1,4 +1,4 @@
-//! The body of an answer whose document is still being produced: whitespace until it is ready.
+//! A response body that sends whitespace until its XML document is ready.
 //!
 //! This is how S3 keeps clients and proxies waiting (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>,
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>). The XML declaration is sent first,

@@ -1,6 +1,7 @@
-//! What the server and the operations pass to each other: request bodies, answers and errors.
+//! The types that the HTTP server and the S3 handlers exchange: request bodies, responses and errors.
 //!
-//! Guarantees: a body is used only once it is fully verified; a truncated answer never looks complete.
+//! They guarantee that a request body takes effect only once it is fully verified, and that a truncated response never looks
+//! complete.
 
 mod body;
 mod form;

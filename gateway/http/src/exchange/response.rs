@@ -1,4 +1,4 @@
-//! The answer that an operation returns for an S3 request.
+//! The response that an operation returns for an S3 request.
 
 use super::keep_alive::KeepAliveBody;
 use bytes::Bytes;
@@ -7,10 +7,10 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use ringfort_coordinator::BodyStream;
 
-/// An answer to an S3 request.
+/// A response to an S3 request.
 pub(crate) type Response = http::Response<ResponseBody>;
 
-/// The body of an answer. Its length is known up front, except for a document that is still being produced.
+/// The body of a response. Its length is known up front, except for a document that is still being produced.
 #[derive(Default)]
 pub(crate) enum ResponseBody {
     /// Nothing.
@@ -25,7 +25,7 @@ pub(crate) enum ResponseBody {
         /// The number of bytes still to send.
         left: u64,
     },
-    /// A document that is still being produced.
+    /// An XML document that is still being produced. Whitespace keeps the connection alive until it is ready.
     Lasting(KeepAliveBody),
     /// A stream of lines that continues for as long as the client listens.
     Endless(BoxStream<'static, Bytes>),

@@ -18,10 +18,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long to wait for the outcome, and thus the real status, before starting a 200 response.
+/// How long a slow request waits for its outcome, in order to respond with the real status. After that, a 200 response is started
+/// while the work continues.
 pub(crate) const RESULT_WAIT: Duration = Duration::from_secs(5);
-/// Replaces [`RESULT_WAIT`] while the request may still be refused. It is shorter than any SDK's timeout (30 s in the AWS SDK for
-/// Java).
+/// The longer wait that replaces [`RESULT_WAIT`] while the request is still being checked, so that a refusal gets its real
+/// status. It is shorter than any SDK's timeout (30 s in the AWS SDK for Java).
 pub(crate) const CHECKING_WAIT: Duration = Duration::from_secs(20);
 /// How long the result of a slow, successful request is kept for a client that has timed out and retries.
 const RESULT_TTL: Duration = Duration::from_secs(60);
@@ -42,7 +43,7 @@ impl TaskStage {
     }
 }
 
-/// A successful answer.
+/// A successful response.
 #[derive(Clone, Debug)]
 pub(crate) struct BufferedResponse {
     headers: HeaderMap,
@@ -72,7 +73,8 @@ impl BufferedResponse {
 #[derive(Default)]
 pub(crate) struct RequestTask {
     stage: watch::Sender<TaskStage>,
-    /// Has one receiver for each caller that is waiting for the outcome or may come back for it.
+    /// Tracks who is interested in the outcome. Each caller that is waiting for it, or may retry to get it, holds a receiver of
+    /// this channel.
     wanted: watch::Sender<()>,
 }
 
@@ -89,8 +91,8 @@ impl RequestTask {
         }
     }
 
-    /// Runs `work` for as long as somebody is waiting for the outcome or may come back for it. `work` must be safe to cancel at
-    /// any point.
+    /// Runs `work`, and cancels it once no client is waiting for the outcome and no retry could pick it up. `work` must be safe
+    /// to cancel at any point.
     pub(crate) async fn run_while_awaited<T>(
         &self,
         work: impl Future<Output = Result<T, OperationError>>,
@@ -159,8 +161,8 @@ async fn outcome(mut stage: watch::Receiver<TaskStage>) -> Result<BufferedRespon
 pub(crate) struct TaskRegistry(Mutex<HashMap<InvocationDigest, TaskWaiter>>);
 
 impl TaskRegistry {
-    /// Spawns `run`, and returns a waiter for it. If an earlier try of the same call is running or has succeeded, waits for that
-    /// instead.
+    /// Spawns `run`, and returns a waiter for it. If an earlier try of the same call is running or has succeeded, returns a
+    /// waiter for that try, and does not spawn `run`.
     pub(crate) fn enter(
         self: &Arc<Self>,
         call: Option<InvocationDigest>,
@@ -198,7 +200,7 @@ impl TaskRegistry {
     fn leave(&self, call: &InvocationDigest, own: &RequestTask) {
         let mut tasks = self.0.lock();
         let stage = own.stage.subscribe();
-        // After a failure, a later attempt may have replaced the entry.
+        // Remove the entry only if it is still ours. If this try failed, a retry may have replaced it.
         if tasks
             .get(call)
             .is_some_and(|kept| kept.stage.same_channel(&stage))

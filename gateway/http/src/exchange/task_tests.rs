@@ -55,7 +55,8 @@ async fn an_answer_whose_headers_matter_is_held_back_longer_but_not_until_client
     }
 }
 
-/// An SDK takes an error inside a 200 for a fault of the server, and sends the whole request again.
+/// A refusal must get its real status even if the checks are slow. SDKs treat an error inside a 200 response as a server fault,
+/// and send the whole request again.
 #[tokio::test(start_paused = true)]
 async fn a_refusal_that_is_found_late_still_has_its_own_status() {
     let (tasks, own) = (Arc::default(), Arc::default());

@@ -1,4 +1,4 @@
-//! Slows an answer's body down to the rate limits of its request.
+//! Slows a response's body down to the rate limits of its request.
 
 use super::{Response, ResponseBody};
 use crate::rate_limits::Throttle;
@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream;
 use ringfort_coordinator::BodyStream;
 
-/// The most that is sent at once, so that a throttled answer never pauses for long.
+/// The most bytes that are sent at once. Small pieces ensure that a throttled response never pauses for long.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Applies the request's rate limits to the body of its response.

@@ -1,5 +1,5 @@
 //! GetBucketAcl, PutBucketAcl (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>), GetObjectAcl and
-//! PutObjectAcl; and the ACLs that other requests carry.
+//! PutObjectAcl. Also handles the ACL headers of other requests.
 //!
 //! With `BucketOwnerEnforced`, ACLs are disabled and the bucket's owner has full control. Requesting exactly that ACL succeeds,
 //! and any other is refused, as on S3.
@@ -193,8 +193,8 @@ impl RequestContext {
             Some(asked) if bucket.sharing.has_lists() => {
                 Box::pin(self.check_requested_acl(bucket, asked)).await
             }
-            // If another account asks for `private`, it wants to keep the bucket's owner out. That is impossible with ACLs
-            // disabled.
+            // If a writer from another account asks for the ACL `private`, it wants to keep the bucket's owner from reading the
+            // object. That is impossible with ACLs disabled, so refuse the request.
             Some(RequestedAcl::Canned(CannedAcl::Private))
                 if self.key.as_deref().is_some_and(is_guest) =>
             {
@@ -213,7 +213,7 @@ impl RequestContext {
             }
     }
 
-    /// Adds a new object's owner and ACL to its labels.
+    /// Adds a new object's owner and ACL to its metadata, `labels`.
     pub(super) fn add_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.acl.as_ref();
         if !bucket.sharing.has_lists() {

@@ -28,8 +28,8 @@ impl RequestContext {
             .object(self, bucket, self.object_key()?))
     }
 
-    /// Hashes the whole request, except for what changes with each try. A retry uses this digest to find a try that is still
-    /// running.
+    /// Hashes the whole request, except for the headers that change with each try. A retry uses this digest to find an earlier
+    /// try that is still running.
     pub(super) fn request_digest(
         &self,
         bucket: &Bucket,
@@ -66,7 +66,8 @@ impl Actor for RequestContext {
     fn event_source(&self) -> EventSource {
         EventSource {
             cause: match self.routed.operation {
-                // Reinstating creates a new local version, which must be replicated back. So it does not count as replication.
+                // `Reinstate` makes a local version current again by copying it. That new version must be replicated back to the
+                // sender, so it is not attributed to replication.
                 Operation::Replica(ReplicaOperation::Reinstate) => Cause::Operator,
                 Operation::Replica(_) => Cause::Replication,
                 _ => Cause::Client,
@@ -142,7 +143,8 @@ fn retry_status(headers: &HeaderMap) -> RetryStatus {
     }
 }
 
-/// Whether a header says what is requested, rather than when, by which route, or in which try.
+/// Whether a header describes what is requested, and so is the same in every retry. Headers such as the date or the user agent do
+/// not.
 fn is_same_in_retries(name: &str) -> bool {
     const PER_TRY: [&str; 3] = ["x-amz-date", "x-amz-security-token", "x-amz-user-agent"];
     let is_of_s3 = name.starts_with("x-amz-") && !PER_TRY.contains(&name);

@@ -1,4 +1,5 @@
-//! Admits a request to its bucket, and ensures that no request is refused because the cached bucket is stale.
+//! Looks up a request's bucket, and applies authorization and rate limits. Also ensures that no request is refused only because
+//! the cached bucket settings are stale.
 //!
 //! Storage nodes detect a stale bucket by its generation number, but a request that is refused early never reaches a node. So
 //! every failure passes through [`RequestContext::retry_with`], which checks the bucket. Individual operations need not do that.
@@ -21,7 +22,8 @@ pub(super) async fn authorized_bucket(
 ) -> Result<Arc<Bucket>, OperationError> {
     let name = request.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
-    // A forced delete never moves on to a recreated bucket of the same name, so it must not start with a stale one.
+    // A forced delete bypasses the cache too. Unlike other requests, it is not retried if the bucket turns out to have been
+    // recreated, so it must start with the current bucket.
     let is_fresh = reads_bucket_itself(request.routed.operation) || request.is_forced_delete();
     let mut bucket = request
         .authorize_bucket(name, &request.access(), is_fresh)
@@ -74,8 +76,9 @@ impl RequestContext {
         Ok(())
     }
 
-    /// Whether the request is known to be allowed. [`RequestContext::authorize_bucket`] leaves some decisions to the operation, and a request that is
-    /// going to be denied must not use up the bucket's limit.
+    /// Whether the request is already known to be allowed, and so may be counted against the bucket's rate limit.
+    /// [`RequestContext::authorize_bucket`] leaves some decisions to the operation, and a request that will be denied must not
+    /// use up that limit.
     #[boxed]
     async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, OperationError> {
         if !self.is_authorized_by_object(bucket) {
@@ -108,7 +111,8 @@ impl RequestContext {
         Ok(entered?)
     }
 
-    /// Checks that the cached bucket is current. Call this before responding without having contacted a storage node.
+    /// Checks that the cached bucket is current. Call this before responding without having contacted a storage node, because
+    /// only the nodes would have noticed a stale bucket.
     ///
     /// # Errors
     /// `BucketChanged`, or a failure to read the bucket.
@@ -135,7 +139,7 @@ impl RequestContext {
     /// retry with.
     ///
     /// # Errors
-    /// The failure, if `bucket` is current.
+    /// Returns `failure` itself if `bucket` was not stale.
     #[boxed]
     pub(super) async fn retry_with(
         &self,

@@ -1,4 +1,4 @@
-//! Records in the audit log the changes that S3 requests make to permissions and locks, and the entries of DeleteObjects.
+//! Writes audit log entries for S3 requests that change permissions or locks, and for each object in a DeleteObjects request.
 
 use super::RequestContext;
 use ringfort_catalog::Bucket;

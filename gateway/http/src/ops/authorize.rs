@@ -39,7 +39,7 @@ pub(super) struct RequestedAccess<'a> {
     pub(super) permissions: Vec<Permission>,
     pub(super) key: Option<&'a ObjectKey>,
     pub(super) version: Option<&'a VersionId>,
-    /// A key that a listing would show.
+    /// When checking permission to list: the key that the listing would reveal.
     pub(super) listed: Option<&'a str>,
 }
 
@@ -79,7 +79,7 @@ impl RequestContext {
         self.key.as_ref().map_or(ANONYMOUS, |key| &key.owner)
     }
 
-    /// The access key, for operations that require one.
+    /// Returns the access key that signed the request, for operations that do not allow anonymous requests.
     ///
     /// # Errors
     /// `AccessDenied`.
@@ -98,8 +98,8 @@ impl RequestContext {
         )
     }
 
-    /// Describes the access for an operation that the request implies, such as showing a legal hold in a GET. The request's
-    /// parameters do not apply to it.
+    /// Describes the access for a secondary operation that the request implies. For example, a GET shows the legal hold only if
+    /// GetObjectLegalHold is allowed. The request's own parameters do not apply to that operation.
     pub(super) fn access_for<'a>(
         &self,
         operation: Operation,
@@ -109,7 +109,8 @@ impl RequestContext {
         RequestedAccess::new(operation, key, version, &NO_PARAMETERS)
     }
 
-    /// Describes the access for one deletion, such as an entry of DeleteObjects. It bypasses governance if the request does.
+    /// Describes the access for one deletion, such as an entry of DeleteObjects. If the request asks to bypass governance
+    /// retention, the access includes that too.
     pub(super) fn deletion<'a>(
         &'a self,
         key: &'a ObjectKey,
@@ -194,7 +195,7 @@ impl RequestContext {
         }
         match self.authorize(&bucket, access).await {
             Ok(()) => Ok(bucket),
-            // The cached bucket may predate a policy that allows the request.
+            // Try again without the cache, because the cached bucket may predate a policy that allows the request.
             Err(OperationError::Refused(_) | OperationError::BucketChanged) if !is_fresh => {
                 Box::pin(self.authorize_bucket(name, access, true)).await
             }
@@ -202,7 +203,7 @@ impl RequestContext {
         }
     }
 
-    /// Looks up a bucket by its real name, as opposed to the alias of a snapshot.
+    /// Looks up a bucket by its real name. Does not resolve the alias names under which snapshots are addressed.
     pub(super) async fn find_bucket(
         &self,
         name: &BucketName,
@@ -216,7 +217,7 @@ impl RequestContext {
         }
     }
 
-    /// Refuses what the requester may not do.
+    /// Checks that the requester is allowed `access` in this bucket.
     ///
     /// # Errors
     /// `AccessDenied`, or a failure to read what the decision depends on.
@@ -241,7 +242,8 @@ impl RequestContext {
         }
     }
 
-    /// Like `authorize`, when the resource's owner and ACL and the context for the bucket policy are already known.
+    /// Like `authorize`, for callers that already have the resource's owner and ACL (`list`) and the policy's condition values
+    /// (`context`).
     pub(super) fn permit(
         &self,
         bucket: &Bucket,
@@ -257,7 +259,8 @@ impl RequestContext {
         let is_allowed = |permission: &Permission| match bucket.as_of {
             None => decide(*permission).is_allowed(),
             // A request to a snapshot looks like one for the current version, but reads an older one. So it needs the permission
-            // for versions, and the plain permission must not be explicitly denied.
+            // for versions, such as `s3:GetObjectVersion`. In addition, the plain permission, such as `s3:GetObject`, must not be
+            // explicitly denied.
             Some(_) => {
                 decide(in_snapshot(*permission)).is_allowed()
                     && !decide(*permission).is_explicit_denial()
@@ -270,7 +273,7 @@ impl RequestContext {
         }
     }
 
-    /// The decision on one of the permissions that the access needs.
+    /// Decides whether the requester has `permission`, which is one of the permissions that `access` needs.
     pub(super) fn decide(
         &self,
         bucket: &Bucket,
@@ -312,7 +315,7 @@ impl RequestContext {
         })
     }
 
-    /// Whether policies grant or restrict what the requester may do.
+    /// Whether identity (IAM) policies apply to the requester.
     fn has_policies(&self) -> bool {
         let key = self.key.as_deref();
         key.is_some_and(|key| key.role == Role::ByPolicy || identity::principal_of(key).is_some())
@@ -337,7 +340,8 @@ impl RequestContext {
         identity::ask(key, &asked)
     }
 
-    /// Refuses a requester who may not use the operator's credentials behind `role`, such as `remote/dr/photos`.
+    /// Checks that the requester has `iam:PassRole` for `role`. A role such as `remote/dr/photos` stands for credentials that the
+    /// operator has configured.
     ///
     /// # Errors
     /// `AccessDenied`, which names the missing right.
@@ -481,8 +485,8 @@ impl RequestContext {
     /// and not a recreated one, because anything stored so far belongs to the bucket's id.
     ///
     /// # Errors
-    /// `BucketChanged` if the name now belongs to another bucket. That one may predate the request, so the request must start
-    /// over rather than report a missing bucket.
+    /// `BucketChanged` if the name now belongs to another bucket. The new bucket may already have existed when the request
+    /// arrived, so the request must start over instead of reporting a missing bucket.
     pub(super) async fn reauthorize_bucket(
         &self,
         bucket: &Bucket,
@@ -511,7 +515,7 @@ impl RequestContext {
         access: &RequestedAccess<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
         let bucket = Box::pin(self.authorize_bucket(name, access, true)).await?;
-        // The name may belong to another account's bucket by now.
+        // Check the expected owner again, because another account may have recreated the bucket.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)
     }

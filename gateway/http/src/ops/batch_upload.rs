@@ -1,6 +1,7 @@
-//! MinIO's batch upload: a PutObject whose body is an archive. Each file in it is stored as by a PutObject of its own.
+//! MinIO's batch upload: a PutObject whose body is an archive. Each file in the archive is stored as if by a separate PutObject.
 //!
-//! Promises: nothing is stored until the whole archive is verified and every file is allowed; success means that all are stored.
+//! Nothing is stored until the whole archive is verified and every file is authorized. A successful response means that all files
+//! are stored.
 
 use super::put_object::put_options;
 use super::{RequestContext, put_header};
@@ -32,7 +33,7 @@ const TURN_WITHIN: Duration = Duration::from_secs(20);
 /// The size of the pieces in which a file is passed on, similar to what a connection delivers.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Stores the archive's files, and not the archive.
+/// Unpacks the archive in the request's body, and stores each file as an object. The archive itself is not stored.
 #[boxed]
 pub(super) async fn batch_upload(
     request: &RequestContext,
@@ -81,8 +82,8 @@ pub(super) async fn batch_upload(
 
 /// Builds the PutObject request for one file of the archive.
 ///
-/// It is built once for the check and again for the write. Each holds a copy of the headers, so keeping them all could take more
-/// memory than the archive.
+/// The request is built twice: once to authorize the file, and once to write it. Each request holds a copy of the headers, so
+/// keeping one for every file could take more memory than the archive.
 fn implied_put(request: &RequestContext, entry: &BatchEntry) -> Result<RequestContext, S3Error> {
     let headers = entry.headers(request.headers());
     check_section_size(&headers)?;
@@ -151,7 +152,8 @@ async fn store(
         };
 
         match put.confirm_failure(&bucket, failure).await {
-            // The other entries are stored in this bucket, so do not continue in a recreated bucket of the same name.
+            // Reload the bucket, but fail if it was deleted and recreated. All files of the archive must end up in the same
+            // bucket.
             OperationError::BucketChanged => {
                 bucket = put.reauthorize_bucket(&bucket, &put.access()).await?
             }

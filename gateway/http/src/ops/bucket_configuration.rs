@@ -1,4 +1,4 @@
-//! GetBucketLocation, and the settings that are fixed for every bucket.
+//! GetBucketLocation, and the S3 settings that Ringfort does not implement. Those have a fixed value for every bucket.
 
 use super::RequestContext;
 use crate::exchange::{Response, empty, xml};
@@ -15,7 +15,7 @@ pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
     xml(location(&bucket.region))
 }
 
-/// Reports that an existing bucket or object has no such setting.
+/// Handles a GET of a setting that Ringfort does not implement. Responds as S3 does when the setting is not configured.
 pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,
@@ -29,7 +29,8 @@ pub(super) async fn get(
     })?))
 }
 
-/// Accepts a setting that is already in effect.
+/// Handles a PUT of a setting that Ringfort does not implement. Succeeds only if the document asks for the behaviour that already
+/// applies.
 pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
@@ -49,7 +50,8 @@ pub(super) async fn put(
     Ok(response)
 }
 
-/// Removes a setting that does not exist. In S3 that succeeds, except for settings with ids.
+/// Handles a DELETE of a setting that Ringfort does not implement, and that is therefore never set. As on S3, this succeeds,
+/// except for settings that are addressed by an id.
 pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
@@ -64,7 +66,7 @@ pub(super) async fn delete(
     Ok(response)
 }
 
-/// Checks that the object exists, if the setting is one of an object. The bucket is already known to exist.
+/// Checks that the object exists, if the setting belongs to an object. The bucket is already known to exist.
 async fn require(
     request: &RequestContext,
     bucket: &Bucket,

@@ -15,7 +15,7 @@ use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
 use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
 
-/// Shows the rules as they were set.
+/// Returns the bucket's lifecycle rules as they were set.
 pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(lifecycle) = &bucket.lifecycle else {
         return Err(bucket_error(ErrorCode::NoSuchLifecycleConfiguration, bucket).into());
@@ -25,7 +25,7 @@ pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
     Ok(response)
 }
 
-/// Replaces all rules. Once this returns, the old rules remove nothing.
+/// Replaces all lifecycle rules. Once this returns, nothing more is deleted under the old rules.
 pub(super) async fn put(
     request: &RequestContext,
     bucket: &Bucket,
@@ -75,7 +75,7 @@ pub(super) async fn delete(
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-/// Refuses an enabled rule that names a tier which the bucket's account may not use.
+/// Refuses an enabled lifecycle rule that moves objects to a tier (a remote store) which the bucket's account may not use.
 async fn check_offers(
     request: &RequestContext,
     bucket: &Bucket,

@@ -35,7 +35,7 @@ pub(super) async fn put(
     Ok(empty(StatusCode::OK))
 }
 
-/// Refuses locks until the cluster can store them.
+/// Refuses the use of object lock if the cluster's feature level is too low to store it.
 pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
     Ok(catalog.require(ExtensionTag::BUCKET_LOCK, "Object lock")?)
 }

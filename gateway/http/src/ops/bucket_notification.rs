@@ -46,7 +46,8 @@ pub(super) async fn put(
     Ok(empty(StatusCode::OK))
 }
 
-/// Checks the targets of new and changed rules only, so that a target that is down does not block changes to other rules.
+/// Checks the targets (webhooks or brokers) of notification rules. Only new and changed rules are checked, so that a target that
+/// is down does not block changes to other rules.
 async fn check_targets(
     request: &RequestContext,
     bucket: &Bucket,
@@ -91,7 +92,8 @@ async fn check_targets(
     Ok(())
 }
 
-/// Refuses a rule that needs MinIO's event format if its target uses AWS's. Such a rule would silently match nothing.
+/// Refuses a notification rule that works only with MinIO's event format, if the rule's target uses AWS's format. Such a rule
+/// would silently match nothing.
 fn check_dialect(rule: &NotificationRule, dialect: Dialect) -> Result<(), S3Error> {
     let Some(part) = rule.needs_minio_for().filter(|_| dialect == Dialect::Aws) else {
         return Ok(());
@@ -114,8 +116,8 @@ fn skips_validation(request: &RequestContext) -> Result<bool, S3Error> {
     })
 }
 
-/// Builds the error for an unusable target. It is deliberately vague, so that it reveals nothing about other accounts' targets or
-/// the operator's network.
+/// Builds the error for an unusable notification target. It is deliberately vague, so that it reveals nothing about other
+/// accounts' targets or the operator's network.
 fn refusal(arn: &str, error: DefinitionError) -> OperationError {
     let reason = match error {
         DefinitionError::Catalog(error) => return error.into(),

@@ -1,6 +1,6 @@
 //! GetBucketOwnershipControls, PutBucketOwnershipControls
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>) and DeleteBucketOwnershipControls;
-//! and how a new bucket is shared.
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>) and DeleteBucketOwnershipControls.
+//! Also determines the object ownership and the ACL of a new bucket.
 
 use super::access_control::refuse_public;
 use super::authorize::RequestedAccess;
@@ -39,14 +39,16 @@ pub(super) async fn put(
     Ok(empty(StatusCode::OK))
 }
 
-/// Removes the controls. As on S3, objects then belong to their writer, and ACLs apply. Succeeds even if there are none.
+/// Removes the bucket's ownership controls, and succeeds even if it has none. As on S3, new objects then belong to their writer,
+/// and ACLs apply.
 pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     let may_be_stored = request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
     if may_be_stored.is_err() {
-        // The cluster's feature level is too low to store the removal. Terraform takes this error code as success.
+        // The cluster's feature level is too low to store the removal. Report the controls as missing, which Terraform treats as
+        // a successful deletion.
         return Err(missing(bucket).into());
     }
     let catalog = request.gateway.catalog();

@@ -12,7 +12,7 @@ use ringfort_s3::tags::TaggedResource;
 use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
 use ringfort_types::labels::Tags;
 
-/// Shows the tags. Unlike for an object, having none is an error.
+/// Returns the bucket's tags. A bucket without tags gives an error, unlike an object without tags.
 pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,

@@ -68,7 +68,7 @@ fn expected_object(headers: &HeaderMap) -> Result<ExpectedObject, S3Error> {
     })
 }
 
-/// Removes the checksum headers, which describe the new object and not the document.
+/// Removes the checksum headers, which describe the new object and not the request's XML body.
 pub(super) fn remove_object_checksums(headers: &mut HeaderMap) {
     for algorithm in ChecksumAlgorithm::ALL {
         headers.remove(algorithm.header_name());

@@ -27,7 +27,8 @@ pub(super) async fn open_source(
     let mut attempts = 0;
     loop {
         match open_once(request, destination, named, attempts > 0).await {
-            // The source bucket changed. It is not the request's own bucket, so it is reloaded here.
+            // The source's bucket has changed. The general retry logic reloads only the destination's bucket, so drop the
+            // source's from the cache here and try again.
             Err(OperationError::BucketChanged) if attempts < ATTEMPTS_MAX => {
                 request.gateway.catalog().forget_bucket(&named.bucket);
                 attempts += 1;
@@ -97,7 +98,7 @@ async fn open_once(
     })
 }
 
-/// A delete marker cannot be copied: naming one as the source is a client error.
+/// Turns the error for reading a delete marker by its version id into the `InvalidRequest` that a copy request must return.
 fn refuse_marker(failure: OperationError) -> OperationError {
     match failure {
         OperationError::Refused(error) if error.code == ErrorCode::MethodNotAllowed => {

@@ -17,12 +17,12 @@ use ringfort_s3::unsupported::check_namespace;
 use ringfort_s3::xml::read_create_bucket::check_location;
 use ringfort_types::locks::BucketLock;
 
-/// In this region S3 answers a second creation by the same owner with 200, elsewhere with 409.
+/// The region in which S3 returns 200 if an owner creates its existing bucket again. All other regions return 409.
 const LENIENT_REGION: &str = "us-east-1";
 
 const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
-/// The actions that the parameters need, besides `s3:CreateBucket`.
+/// Returns the permissions that a CreateBucket request with these parameters needs, besides `s3:CreateBucket`.
 fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
     let is_private = matches!(
         parameters.acl,
@@ -71,8 +71,8 @@ fn may_create(request: &RequestContext, key: &AccessKey, name: &str) -> bool {
     may("s3:CreateBucket") && asked_by(&request.parameters).all(may)
 }
 
-/// Creates the bucket. If its owner creates it again, only its ACL changes; if the result would differ from what the client asks
-/// for, the request is refused.
+/// Creates the bucket. If the requester already owns it, at most its ACL is updated. The request is refused if the existing
+/// bucket would then still differ from what the client asked for.
 pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, OperationError> {
     let name = request
         .routed
@@ -97,7 +97,8 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     request
         .check_parameters()
         .map_err(|error| match request.unknown_host() {
-            // If the Host was meant to name a bucket, this is really a PutObject, and the invalid document is the object's body.
+            // The client may have sent a PutObject to `bucket.domain`, for a domain that is not configured. That looks like a
+            // CreateBucket with the object's data as an invalid XML body, so add a hint to the error.
             Some(host) => host.explain(error),
             None => error,
         })?;
@@ -121,7 +122,8 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     {
         CreateOutcome::New(bucket) => request.note_sharing(&bucket),
         CreateOutcome::AlreadyYours(there) => {
-            // A bucket with other tags, or without the requested object lock, is not what the client expects.
+            // Report success only if the existing bucket is what the client asked for. That rules out a request with tags, and a
+            // request for object lock that the bucket lacks.
             let is_forced = request.extension == Some(Extension::ForceCreate);
             let is_meant = (region == LENIENT_REGION || is_forced)
                 && asked.bucket_tags.is_empty()

@@ -25,11 +25,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// How many keys are in flight at once. Their requests to a node are sent and committed together.
+/// How many keys are deleted concurrently. Their messages to the same storage node are sent and committed together.
 const AT_ONCE: usize = 100;
 
-/// The actor for one entry of DeleteObjects. It does not recognise retries, because all entries would share one invocation id. If
-/// the bucket changes, the entry starts over.
+/// The actor for one entry of DeleteObjects. It does not recognise retries, because all entries would share the id by which an
+/// SDK marks the tries of one request. If the bucket changes, the entry starts over.
 struct BatchEntry<'a>(&'a RequestContext);
 
 impl Actor for BatchEntry<'_> {
@@ -79,7 +79,8 @@ pub(super) async fn delete_objects(
 /// Authorizes and carries out each entry, and returns the outcomes in the same order.
 ///
 /// # Errors
-/// The bucket was deleted or replaced, and no entry had an effect. Only then may the request start over in another bucket.
+/// Fails if the bucket was deleted or recreated before any entry had an effect. Only then is it safe to repeat the request in the
+/// new bucket.
 pub(super) async fn delete_entries(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -160,7 +161,7 @@ async fn allows_any(
 /// The reloaded bucket. It is looked up once, and shared by all entries that were denied with the cached bucket.
 type FreshBucket = OnceCell<Arc<Bucket>>;
 
-/// Carries out the entries of one key in their order.
+/// Carries out the DeleteObjects entries that name the same key, in the order of the request.
 async fn delete_key_entries(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -174,7 +175,8 @@ async fn delete_key_entries(
         if done.is_empty() {
             done.push(delete_entry(request, bucket, fresh, first).await);
         }
-        // Report the duration only for a single successful deletion. That of a batch says nothing about the nodes' load.
+        // The coordinator adjusts how many deletions run at once by how long they take. Let it use this duration only for a
+        // single successful deletion, because the duration of a batch says nothing about the nodes' load.
         turn.end(matches!(done[..], [Ok(_)]));
         results.extend(done);
     }
@@ -191,8 +193,8 @@ async fn delete_key_entries(
         .collect()
 }
 
-/// Removes several versions of one key with as few proposals as possible, because each proposal writes the key's inline body
-/// again. Stops at the first entry that must be handled alone, and returns the results so far.
+/// Removes several versions of one key with as few consensus writes as possible, because each of them also rewrites any small
+/// body that is stored inline with the key. Stops at the first entry that must be handled alone, and returns the results so far.
 async fn delete_version_batch(
     request: &RequestContext,
     bucket: &Arc<Bucket>,

@@ -1,4 +1,4 @@
-//! Translates responses for clients that expect MinIO's dialect of S3. The handlers always produce AWS's.
+//! Translates responses for clients that expect MinIO's dialect of S3. The handlers always produce AWS's dialect.
 
 use crate::exchange::{Response, ResponseBody};
 use ringfort_minio::answers::{adapt_answer, adapt_error};

@@ -167,7 +167,8 @@ pub(super) fn dispatch<'a>(
         Operation::ListParts => list_parts::list_parts(request, bucket).boxed(),
         Operation::GetPart => get_part::get_part(request, bucket).boxed(),
 
-        // These never get here. They need no existing bucket, or they stream their request body or an endless response.
+        // These operations are handled before `dispatch` is called. They either need no existing bucket, or they stream a request
+        // body or an endless response.
         Operation::ListBuckets
         | Operation::ListenBucketNotification
         | Operation::CreateBucket

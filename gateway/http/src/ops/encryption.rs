@@ -1,4 +1,4 @@
-//! Unlocks encrypted objects for a request, and says in its response how they are encrypted.
+//! Unwraps the data keys of encrypted objects for a request, and adds the encryption headers to its response.
 
 use super::{RequestContext, put_header};
 use http::HeaderMap;
@@ -16,7 +16,7 @@ impl RequestContext {
         version: &mut ObjectVersion,
         usage: KeyUse,
     ) -> Result<(), OperationError> {
-        // As on AWS, a public bucket or a website does not publish SSE-KMS objects.
+        // As on AWS, anonymous requests cannot read SSE-KMS objects, even in a public bucket or on a website.
         if self.key.is_none()
             && object_encryption(&version.head).is_some_and(|it| it.algorithm == SseAlgorithm::Kms)
         {

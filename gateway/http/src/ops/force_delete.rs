@@ -1,7 +1,8 @@
-//! MinIO's forced deletes: of a bucket with its contents, and of a key with its versions and the keys below it.
+//! MinIO's forced deletes. One form deletes a bucket with all its contents. The other deletes all versions of a key, and all keys
+//! in the folder of that name.
 //!
-//! Each version is deleted like an entry of DeleteObjects. Nothing is deleted unless the requester may delete everything, nor if
-//! the bucket has object lock or snapshots.
+//! Each version is deleted like an entry of DeleteObjects. Nothing is deleted if the requester lacks permission for any version,
+//! or if the bucket has object lock or snapshots.
 
 use super::RequestContext;
 use super::delete_bucket::delete_bucket;
@@ -51,7 +52,8 @@ pub(super) async fn bucket(
     delete_bucket(request, bucket).await
 }
 
-/// Removes the key, and the folder of that name.
+/// Deletes all versions of the request's key, and of every key in the folder of that name. For `a`, that is `a` and everything
+/// under `a/`.
 pub(super) async fn folder(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -142,7 +144,8 @@ async fn page<'a>(
     let objects = request.gateway.objects();
     let prefix = prefix.to_owned();
     let (mut entries, mut next): (Vec<_>, _) = match (bucket.versioning, after) {
-        // Unlike a listing of versions, this works at every feature level.
+        // Use a plain listing for an unversioned bucket. Listing versions is not available at the cluster's lowest feature
+        // levels.
         (Versioning::Unversioned, AfterVersion::Key(after)) => {
             let query = ListQuery {
                 prefix,

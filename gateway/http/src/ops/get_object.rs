@@ -1,7 +1,7 @@
 //! GetObject and HeadObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>).
 //!
-//! The first bytes are read before the answer starts. An unreadable body gives a 5xx while that is still possible, and a closed
-//! connection after that.
+//! The first bytes are read before the response starts. If that read fails, the client gets a 5xx status. If a later read fails,
+//! the status has already been sent, so the connection is closed instead.
 
 use super::expiration::put_expiration;
 use super::object_headers::{

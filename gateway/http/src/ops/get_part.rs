@@ -1,4 +1,4 @@
-//! GetPart: one part of an upload, open or completed, by the number that it was uploaded with
+//! GetPart: reads one part of an open or completed multipart upload, identified by the number that it was uploaded with
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetPart.html>).
 
 use super::object_headers::write_checksums;
@@ -124,7 +124,8 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
             });
         }
 
-        // The part is missing. If the upload has just ended, that is because its parts were cleared, so look again.
+        // The part was not found. That is final only if the upload is still open. Otherwise the upload has just ended and its
+        // parts were cleared, so look again.
         if object.state().await?.has_open(id) {
             return Err(ErrorCode::NoSuchPart.into());
         }
@@ -132,10 +133,10 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
     Err(S3Error::kept_changing().into())
 }
 
-/// Whether `head` is the object that `upload` was completed into.
+/// Whether completing `upload` created the object `head`.
 ///
-/// Normally the upload still owns the body. After a background rewrite it does not, and only the key's list of recently ended
-/// uploads can tell.
+/// Normally the object names the upload as the owner of its body. A background rewrite changes that owner, and then only the
+/// key's list of recently ended uploads can tell.
 fn is_made_by(head: &ObjectHead, upload: UploadId, state: &KeyState) -> bool {
     let ended = state
         .ended

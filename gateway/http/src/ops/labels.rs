@@ -15,7 +15,8 @@ use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::Extensions;
 
 impl RequestContext {
-    /// The labels of an object that is put, copied or uploaded in parts.
+    /// Returns the storage class, tags, lock and ACL that this request gives a new object, whether by PutObject, CopyObject or a
+    /// multipart upload.
     pub(super) fn labels(&self, bucket: &Bucket) -> Result<Extensions, OperationError> {
         let mut extensions = Extensions::new();
         if let Some(class) = self
@@ -33,7 +34,7 @@ impl RequestContext {
         Ok(extensions)
     }
 
-    /// Refuses tags until the cluster can store them.
+    /// Refuses tags if the cluster's feature level is too low to store them.
     pub(super) fn require_tags(&self, tags: &Tags) -> Result<(), S3Error> {
         match tags.is_empty() {
             true => Ok(()),
@@ -41,7 +42,7 @@ impl RequestContext {
         }
     }
 
-    /// Refuses the newer checksum algorithms until the cluster can store them.
+    /// Refuses the newer checksum algorithms if the cluster's feature level is too low to store them.
     pub(super) fn check_checksums(&self) -> Result<(), S3Error> {
         match newer_algorithm(self.headers()) {
             Some(header) => self.require_level(level::NEWER_CHECKSUMS, header),
@@ -56,7 +57,8 @@ impl RequestContext {
     }
 
     fn require_level(&self, needed: Level, name: &str) -> Result<(), S3Error> {
-        // The level is unknown until the cluster's layout has arrived, but nothing can be written before then anyway.
+        // The feature level is part of the cluster's layout. If this gateway has not received the layout yet, skip the check,
+        // because nothing can be written without a layout anyway.
         let Some(layout) = self.coordinator().layout() else {
             return Ok(());
         };

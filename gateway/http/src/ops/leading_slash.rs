@@ -13,7 +13,8 @@ impl RequestContext {
     /// authorization.
     pub(super) async fn resolve_keys(&mut self) -> Result<(), S3Error> {
         if let Some(stored) = self.other_name(self.routed.key.as_ref()).await? {
-            // Never rename a replicated version, because it would end up in the history of another key.
+            // Refuse a replication request instead of changing its key, because the version would end up in the history of
+            // another key.
             if matches!(self.routed.operation, Operation::Replica(_)) {
                 let why = LeadingSlash::UNREACHABLE;
                 return Err(S3Error::with_message(ErrorCode::InvalidArgument, why));

@@ -47,7 +47,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
 
     let prefix = query.get("prefix").unwrap_or("");
     let region = query.get_non_empty("bucket-region");
-    // Clients older than these parameters expect all buckets in one answer, and no region.
+    // Clients that predate pagination send none of its parameters. They expect all buckets in one response, without regions.
     let is_paged = PAGED.iter().any(|name| query.get_non_empty(name).is_some());
     let page_max = max_buckets(query)?.or(is_paged.then_some(BUCKETS_PAGE_MAX));
     let after = match query.get_non_empty("continuation-token") {

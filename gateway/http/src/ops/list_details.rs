@@ -20,7 +20,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
-/// A listed object, with its version id in ListObjectVersions.
+/// An object in a listing, paired with its version id if the listing is a ListObjectVersions.
 pub(super) type ListedEntry<'a> = (&'a mut ListedObject, Option<&'a str>);
 
 impl RequestContext {
@@ -29,8 +29,9 @@ impl RequestContext {
         Ok(wants_restore_status(self.headers())? || self.wants_metadata())
     }
 
-    /// Whether to honour `metadata=true`. It is ignored for Ringfort's own imports and replication, which send it to every store
-    /// in case it is free there. Here it would slow down each of their passes.
+    /// Whether to honour `metadata=true`, MinIO's option for including object metadata in a listing. Ringfort's own imports and
+    /// replication send it to every store, in case that store can provide the metadata cheaply. Here it costs a read per object,
+    /// so it is ignored for them.
     fn wants_metadata(&self) -> bool {
         let agent = self.headers().get(USER_AGENT);
         self.routed.query.get("metadata") == Some("true")

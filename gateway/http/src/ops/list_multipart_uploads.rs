@@ -49,7 +49,7 @@ pub(super) async fn list_multipart_uploads(
     }
 
     let after = match after_marker(key_marker, prefix, delimiter) {
-        // The marker's key is listed again, for its uploads after the marker.
+        // Start at the marker's key instead of after it, because that key may have more uploads after `upload-id-marker`.
         After::Key(key) if id_marker.is_some() => After::At(key),
         after => after,
     };
@@ -72,7 +72,7 @@ pub(super) async fn list_multipart_uploads(
     let last_upload = rows
         .iter()
         .rfind(|row| matches!(row, ListingRow::Upload(..)));
-    // S3 sets the next markers on the last page too, to its last upload.
+    // Like S3, set the next markers even on the final page, where they name the page's last upload.
     match rows
         .last()
         .filter(|_| response.is_truncated)
@@ -83,8 +83,8 @@ pub(super) async fn list_multipart_uploads(
             response.next_upload_id_marker = upload.id.to_string();
         }
         Some(ListingRow::Prefix(prefix)) => response.next_key_marker = prefix.clone(),
-        // The listing ran out of time before it found an upload. The marker would reveal the key of an object, so it is given
-        // only to a requester who may list that key.
+        // The listing ran out of time before it found an upload. A marker for continuing would reveal the key of an object, so it
+        // is given only to a requester who may list that key.
         None if response.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
             Some(key) if request.may_list(bucket, &key).await => {
                 response.next_key_marker = key.into()
@@ -111,7 +111,8 @@ pub(super) async fn list_multipart_uploads(
 fn marker_of(next: After, list: &ListQuery) -> Option<ObjectKey> {
     let key = match next {
         After::Key(key) => key,
-        // A key followed by `\u{1}` is the position just after that key's versions.
+        // The position just after all versions of a key is written as the key followed by `\u{1}`. Strip that suffix to get the
+        // key.
         After::At(text) => text.strip_suffix('\u{1}')?.to_owned(),
         After::Start | After::Prefix(_) => return None,
     };

@@ -46,7 +46,7 @@ pub(super) async fn list_object_versions(
         request.confirm(bucket).await?;
     } else if has_ids {
         let after = match marker {
-            // A snapshot has one version of each key.
+            // Ignore the version marker in a snapshot, which has only one version of each key.
             Some((key, version)) if bucket.as_of.is_none() => {
                 after_version(request, bucket, key, &version).await?
             }
@@ -71,7 +71,8 @@ pub(super) async fn list_object_versions(
     Ok(xml(list_versions(&page)))
 }
 
-/// Shows each object as its key's only version. Unlike a listing of versions, this works at every feature level.
+/// Fills the page from a plain object listing, showing each object as its key's only version. Unlike a listing of versions, this
+/// works at every feature level of the cluster.
 async fn add_objects(
     request: &RequestContext,
     bucket: &Bucket,
@@ -130,7 +131,8 @@ async fn add_versions(
         Some(ListedVersion::Version(it)) => it.original_id.clone(),
         _ => None,
     };
-    // The marker names a null version by its internal id. By the next request, `null` may refer to a newer version.
+    // If the page ends at a null version, use its internal id as the marker instead of `null`. By the next request, `null` may
+    // refer to a newer version.
     page.next = found
         .next
         .map(|(key, id)| (key, original_id.or(id.map(id_text))));
@@ -200,7 +202,8 @@ async fn after_version(
             .resolve_alias(Some(version))
             .await?
             .or(stored_id(text));
-        // If an imported id is long gone, repeating the key's newer versions is better than skipping its older ones.
+        // An id imported from another store cannot be resolved if its version was deleted long ago. Restart at the key's newest
+        // version then, because repeating versions is better than skipping some.
         let id = id.unwrap_or(Ballot::last_at(Timestamp::MAX));
         return Ok(AfterVersion::Version(key, id));
     }

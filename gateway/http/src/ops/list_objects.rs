@@ -52,8 +52,8 @@ pub(super) async fn list_objects_v2(
         },
     };
 
-    // A short or empty page is fine here, because a token can hold any position. The markers of other listings must be listed
-    // keys.
+    // A short or empty page is fine here, because a continuation token can encode any position. Other listings cannot do that,
+    // because they continue from a key that the page has listed.
     let (page, last) = asked.page_or_piece(request, bucket, after, true).await?;
     let next = match last.filter(|_| page.is_truncated) {
         Some(last) => {
@@ -98,7 +98,7 @@ impl ListRequest {
         })
     }
 
-    /// One page, and the position after its last entry.
+    /// Lists one page, and returns it with the position after its last entry.
     async fn page(
         self,
         request: &RequestContext,

@@ -27,7 +27,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 const READS_AT_ONCE: usize = 16;
-/// How soon a listener notices that the gateway is stopping.
+/// The longest single wait for events. It bounds how long a listener takes to notice that the gateway is stopping.
 const WAIT: Duration = Duration::from_millis(500);
 
 #[boxed]
@@ -152,7 +152,7 @@ async fn line(request: &RequestContext, bucket: &Bucket, found: &KeyEvent) -> St
     format!("{}\n", json!({"Records": [record]}))
 }
 
-/// The event's version, if it still exists and the listener may read it.
+/// Returns the metadata of the version that an event is about, if the version still exists and the listener may read it.
 async fn readable_head(
     request: &RequestContext,
     bucket: &Bucket,

@@ -1,7 +1,7 @@
 //! Requests that may take minutes: copies, CompleteMultipartUpload, DeleteObjects.
 //!
 //! A client that hears nothing for half a minute gives up and retries. So S3 answers these with status 200 while the work
-//! continues, and puts any later error into the document, where SDKs look for it
+//! continues, and puts any later error into the XML body, where SDKs look for it
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>, "Response and special errors"). A request that is
 //! refused before the work begins, or finishes quickly, gets its real status.
 //!
@@ -38,8 +38,8 @@ fn embeds_errors(operation: Operation) -> bool {
     )
 }
 
-/// How long to wait for the outcome before starting the response. The wait is longer if the operation creates a version: its id
-/// is known only at the commit, so a response that starts early lacks the version header.
+/// How long to wait for the outcome before starting the response. The wait is longer if the operation creates a version. The
+/// version's id is known only after the commit, so a response that starts earlier has to omit the version header.
 fn response_delay(operation: Operation, versioning: Versioning) -> Duration {
     match (operation, versioning) {
         (Operation::CopyObject | Operation::CompleteMultipartUpload, Versioning::Enabled) => {

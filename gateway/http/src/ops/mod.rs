@@ -1,4 +1,5 @@
-//! S3's operations, one per file under AWS's name. Each parses, calls the object layer or the catalog, and responds.
+//! The handlers of S3's operations, in files named after them. Each handler parses its request, calls the object layer or the
+//! catalog, and responds.
 //!
 //! A response never relies on a stale cached bucket. If the bucket has changed, it is reloaded and the operation is authorized
 //! again.
@@ -109,7 +110,7 @@ pub(crate) struct RequestContext {
     pub(crate) parameters: Parameters,
     /// The error from parsing the parameters. It is reported only after authorization, so that `AccessDenied` takes precedence.
     invalid: Option<S3Error>,
-    /// The tags that a copy takes from its source. They are filled in once the source has been read.
+    /// The tags that a CopyObject takes from its source. They are filled in once the source has been read.
     copied_tags: Mutex<Tags>,
     pub(crate) request_id: String,
     /// The request's progress, for clients that wait for it. Only long-running operations use it.
@@ -253,7 +254,7 @@ fn owner(account: &str) -> Owner {
     }
 }
 
-/// Whether the operation reads or changes the bucket's own record, so that it must not use the cached bucket.
+/// Whether the operation reads or changes the bucket itself or its settings. Such an operation must bypass the bucket cache.
 fn reads_bucket_itself(operation: Operation) -> bool {
     matches!(
         operation,
@@ -332,7 +333,7 @@ pub(crate) async fn run(
     Ok(throttle(response, pace).await)
 }
 
-/// Reads an object for a request that has no body.
+/// Authorizes and runs a GetObject or HeadObject that has no request body, such as a visit to a website.
 ///
 /// # Errors
 /// The error for the client.
@@ -430,7 +431,8 @@ async fn run_in_bucket(
             Ok(response) => return Ok(response),
             Err(failure) => failure,
         };
-        // Skip this for a copy. Its missing key may be the source, which can be in another bucket.
+        // Hide `NoSuchKey` from a requester who may not list the bucket. Skip that for a copy request, where the missing key may
+        // be the source, which can be in another bucket.
         if let Some(key) = &request.routed.key
             && !request.routed.operation.is_copy()
         {
@@ -446,7 +448,8 @@ async fn run_in_bucket(
     Err(S3Error::kept_changing().into())
 }
 
-/// Reads and verifies the request's document. For an operation that takes none, refuses an unexpected body and returns no bytes.
+/// Reads and verifies the request's body, such as an XML document. For an operation that takes none, refuses an unexpected body
+/// and returns no bytes.
 async fn document(
     request: &RequestContext,
     incoming: RequestBody,
@@ -459,7 +462,7 @@ async fn document(
     }
     let mut headers = request.headers().clone();
     if operation == Operation::CompleteMultipartUpload {
-        // In this operation, the checksum headers describe the new object and not the document.
+        // In this operation, the checksum headers describe the new object and not the request's XML body.
         complete_multipart_upload::remove_object_checksums(&mut headers);
     }
     if incoming.is_empty() && !headers.contains_key(CONTENT_LENGTH) {
@@ -474,7 +477,7 @@ async fn document(
 fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<(), S3Error> {
     match request.routed.operation {
         _ if incoming.is_empty() => Ok(()),
-        // S3 ignores the body of a read. It is left on the connection, which closes after the answer.
+        // S3 ignores the body of a GET or HEAD. The body stays unread, and the connection is closed after the response.
         _ if [Method::GET, Method::HEAD].contains(&request.parts.method) => Ok(()),
         Operation::CopyObject | Operation::UploadPartCopy => Err(S3Error::invalid_request(
             "A copy request must not have a body.",
@@ -483,7 +486,7 @@ fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<()
     }
 }
 
-/// An error that names its bucket.
+/// Builds an error that includes the bucket's name.
 fn bucket_error(code: ErrorCode, bucket: &Bucket) -> S3Error {
     S3Error::new(code).with_extra("BucketName", bucket.name.as_str())
 }

@@ -1,4 +1,4 @@
-//! The headers that describe an object in answers to GET and HEAD.
+//! The headers that describe an object in responses to GET and HEAD.
 
 use super::{RequestContext, put_header};
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};

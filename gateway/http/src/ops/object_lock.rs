@@ -1,6 +1,5 @@
-//! GetObjectRetention, PutObjectRetention
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectRetention.html>), GetObjectLegalHold and
-//! PutObjectLegalHold; and the locks that other requests carry.
+//! GetObjectRetention, PutObjectRetention (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectRetention.html>),
+//! GetObjectLegalHold and PutObjectLegalHold. Also handles the object lock headers of other requests.
 
 use super::RequestContext;
 use super::audit::retention_text;
@@ -147,11 +146,11 @@ impl RequestContext {
         Ok(())
     }
 
-    /// Refuses the bypass header, whatever its value, on a bucket without object lock.
+    /// Refuses `x-amz-bypass-governance-retention`, whatever its value, on a bucket without object lock.
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
         // Tolerate the header in DeleteObjects. Programs that empty buckets, such as ceph/s3-tests, send it to every bucket.
         let is_batch = self.routed.operation == Operation::DeleteObjects;
-        // Tolerate it from MinIO's clients too, whose examples send it with every deletion.
+        // Tolerate the bypass header from MinIO's clients too, whose examples send it with every deletion.
         let is_habit = is_batch || self.dialect == Dialect::Minio;
         if is_habit || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
             return Ok(());

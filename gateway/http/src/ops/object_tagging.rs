@@ -13,7 +13,7 @@ use ringfort_types::labels;
 use ringfort_types::labels::Tags;
 use ringfort_types::manifest::ObjectHead;
 
-/// Shows the tags of an object, even if it has none.
+/// Returns the tags of an object. An object without tags gives an empty set, not an error.
 pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,

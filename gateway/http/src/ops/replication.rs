@@ -17,7 +17,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-/// Replaces the rules. Once this returns, every change that they select is replicated.
+/// Replaces the bucket's replication rules. Once this returns, every change that matches the new rules is replicated.
 pub(super) async fn put_bucket_replication(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
@@ -26,8 +26,8 @@ pub(super) async fn put_bucket_replication(
     let tidied = tidy_replication(request.dialect, document);
     let rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
-    // Each new destination needs `iam:PassRole`. A rule writes with the operator's credentials for the remote, which may also
-    // reach the copies of other buckets.
+    // Each new destination needs `iam:PassRole`. Replication writes with the operator's credentials for the remote store, and
+    // those may also give access to data that other buckets have replicated there.
     let before = bucket.settings.replication.clone().unwrap_or_default();
     for destination in rules.changed_destinations(&before) {
         request.require_pass_role(bucket, &format!("remote/{destination}"))?;
@@ -58,8 +58,8 @@ pub(super) async fn receive_replica(
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
             .map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
-        // If the bucket was promoted despite the rollback, let the request through, so that the old leader learns of the
-        // promotion.
+        // Refuse replication if this site's data was rolled back to an earlier state. The exception is a bucket that has been
+        // promoted to accept writes here: let the request through, so that the sender learns that it is no longer the leader.
         if is_rolled_back && !bucket.accepts_writes() {
             let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";
             return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why).into());
@@ -79,12 +79,13 @@ pub(super) async fn receive_replica(
     let asked = (operation, &request.routed.query);
     let answer = receive(stores, request.object(bucket)?, asked, body);
     let answer = answer.await.inspect_err(|error| {
-        // Once the body is read, only the sender can retry. Drop the stale bucket from the cache, so that the retry succeeds.
+        // The request's body has been consumed, so we cannot retry here. Drop the stale bucket from the cache, so that the
+        // sender's retry succeeds.
         if matches!(error, OperationError::BucketChanged) {
             request.gateway.catalog().forget_bucket(&bucket.name);
         }
     })?;
-    // The connection can be used again only once the body's end has been seen.
+    // Read to the end of the body, because only then can the connection be reused.
     body.next_bytes().await?;
     Ok(Response::new(ResponseBody::Full(answer.into())))
 }

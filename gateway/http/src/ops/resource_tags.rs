@@ -12,7 +12,7 @@ use ringfort_s3::unsupported::check_named_owner;
 use ringfort_s3::xml::tagging::write_resource_tags;
 use ringfort_types::labels::Tags;
 
-/// Shows the tags, even if there are none.
+/// Returns the bucket's tags. A bucket without tags gives an empty list, not an error.
 pub(super) async fn list_tags(
     request: &RequestContext,
     bucket: &Bucket,

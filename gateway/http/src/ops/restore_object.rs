@@ -1,5 +1,5 @@
-//! RestoreObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_RestoreObject.html>), and the state of restored copies in
-//! other answers.
+//! RestoreObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_RestoreObject.html>), and the headers that report an
+//! object's restore status in other responses.
 
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, empty};
@@ -13,10 +13,11 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::tier::TierRestore;
 
-/// The header that names the tier holding an object's body. The storage class alone does not show whether the body has moved yet.
+/// The header that names the tier (the remote store) that holds an object's body. The storage class alone does not show whether
+/// the body has moved yet.
 const TIER_HEADER: &str = "x-ringfort-tier";
 
-/// Makes a temporary local copy of a version whose body is in a tier, or changes when that copy expires.
+/// Makes a temporary local copy of a version whose body is in a tier (a remote store), or changes when that copy expires.
 pub(super) async fn restore_object(
     request: &RequestContext,
     bucket: &Bucket,

@@ -1,7 +1,7 @@
 //! The role of ACLs in authorization: who owns an object, and what its ACL or the bucket's grants the requester.
 //!
-//! If ACLs or an object's tags matter, a read is authorized once the object is found, against the exact value that is returned.
-//! Other operations that need an object's ACL or tags look them up first.
+//! If ACLs or an object's tags matter, a read is authorized once the object is found, using the metadata of exactly the version
+//! that the client will get. Other operations that need an object's ACL or tags look them up first.
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
@@ -73,8 +73,8 @@ impl RequestContext {
         Ok(self.permit(bucket, access, list, &context).is_ok())
     }
 
-    /// Returns the ACL that governs an access: the object's or the bucket's. Returns `None` if it is the object's, and the object
-    /// is missing.
+    /// Returns the ACL that governs an access: the object's or the bucket's. Returns `None` if the object's ACL is needed but the
+    /// object does not exist.
     pub(super) async fn acl_for<'a>(
         &self,
         bucket: &'a Bucket,
@@ -94,8 +94,8 @@ impl RequestContext {
         }
     }
 
-    /// Decides whether the requester may learn that an object is missing. That needs either the access itself, or permission to
-    /// list the key.
+    /// Decides whether the requester may learn that an object is missing. The requester must either be allowed `access`, or be
+    /// allowed to list the key.
     pub(super) async fn permit_missing(
         &self,
         bucket: &Bucket,
@@ -113,7 +113,7 @@ impl RequestContext {
         Ok(self.permit(bucket, &look, &bucket.sharing.list, &context)?)
     }
 
-    /// The permissions that the resource's ACL gives the requester, as policies name them.
+    /// Returns the permissions that the resource's ACL gives the requester, as policy action names such as `GetObject`.
     pub(super) fn granted(
         &self,
         bucket: &Bucket,
@@ -135,7 +135,7 @@ fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
         .permissions
         .iter()
         .map(|permission| permission.name());
-    // An object that is being created has no ACL yet.
+    // If the access includes PutObject, the bucket's ACL applies, because the object being created has no ACL yet.
     names.clone().all(|name| name != "PutObject") && names.any(is_by_object)
 }
 

@@ -30,7 +30,7 @@ fn with_policy(text: &str) -> Bucket {
     }
 }
 
-/// An anonymous request.
+/// Builds an anonymous GET request for `uri`.
 fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
     let request = http::Request::builder().uri(uri).body(()).unwrap();
     let parts = request.into_parts().0;
@@ -44,7 +44,7 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
     RequestContext::new(gateway, parts, routed, sender, "", Arc::new(permit))
 }
 
-/// Writes the object with this tag.
+/// Writes the object `k`, with `level` as the value of its tag.
 async fn put(catalog: Catalog, bucket: Bucket, level: &'static str) {
     let (objects, key) = (Objects::new(catalog), ObjectKey::parse("k").unwrap());
     let mut options = PutOptions::default();

@@ -38,8 +38,8 @@ impl RequestContext {
     /// Returns the bucket as of the snapshot that the alias `name` addresses, or `None` if there is no such snapshot.
     ///
     /// # Errors
-    /// `AccessDenied` for a write. A requester who may not list the bucket's versions also gets it when accessing a key, or when
-    /// the snapshot does not exist.
+    /// `AccessDenied` for a write. Also `AccessDenied` if the requester may not list the bucket's versions, and either the
+    /// request names a key or the snapshot does not exist.
     #[boxed]
     pub(super) async fn find_snapshot<'a>(
         &self,
@@ -67,7 +67,7 @@ impl RequestContext {
         }
 
         if !is_fresh && (snapshot.is_none() || allowed.is_err()) {
-            // The cached bucket may predate the snapshot or a grant.
+            // Try again without the cache, because the cached bucket may predate the snapshot or a newly granted permission.
             return self.find_snapshot(name, alias, access, true).await;
         }
         allowed.map(|()| snapshot.map(Arc::new))

@@ -35,13 +35,14 @@ use serde::{Deserialize, Serialize};
 
 /// The extension that records who started an upload, and how. Older releases preserve it without reading it.
 const INITIATION: Extension<UploadInitiation> = Extension::new(ExtensionTag::optional(40));
-/// The encryption that the initiator named, as opposed to a default.
+/// The extension that records the encryption that CreateMultipartUpload explicitly asked for. It is absent if a default applied.
 const NAMED_ENCRYPTION: Extension<ManagedEncryption> = Extension::new(ExtensionTag::optional(41));
 
 #[cfg(test)]
 ringfort_pins::pin!("upload-initiation", extensions: [INITIATION, NAMED_ENCRYPTION]);
 
-/// What authorization needs to know about the request that started an upload, and cannot tell from the upload's labels.
+/// The details of a CreateMultipartUpload request that later authorization needs, and that the upload's other metadata does not
+/// contain.
 #[derive(Default, Serialize, Deserialize)]
 struct UploadInitiation {
     initiator: [u8; 12],
@@ -51,14 +52,15 @@ struct UploadInitiation {
 }
 
 impl UploadInitiation {
-    /// Reads the record from an upload. Returns `None` if an older release started the upload.
+    /// Reads who started `upload`, and how. Returns `None` if it was started by an older Ringfort release, which did not record
+    /// that.
     fn of(upload: &OpenUpload) -> Option<Self> {
         upload.extensions.get(INITIATION).ok()?
     }
 }
 
-/// Identifies a user, a role session or a standalone key within its account. A user's keys share it; a later user with the same
-/// name does not.
+/// Returns a hash that identifies a user, a role session or a standalone access key within its account. All access keys of one
+/// user give the same hash. A user who is later created under the same name gets a different one.
 fn identity_digest(key: &AccessKey) -> [u8; 12] {
     let id = principal_of(key).map_or(&key.id, |principal| &principal.id);
     let mut digest = [0; 12];
@@ -125,8 +127,9 @@ impl UploadLookup {
                 let named = upload.extensions.get(NAMED_ENCRYPTION).ok().flatten();
                 add_encryption(context, named.as_ref(), has_customer_key(upload));
             }
-            // Waive the conditions on the new object, because the request cannot change anything. It gets `NoSuchUpload`, or
-            // repeats the result of an earlier try, which must not turn into a 403.
+            // The upload is not open, so the request cannot change anything. Waive the policy's conditions on the new object,
+            // such as its tags. The request will get `NoSuchUpload` or the result of an earlier try, and must not get a 403
+            // instead.
             Self::Ended | Self::Unknown => context.waive(&NEW_OBJECT_KEYS),
         }
     }
@@ -160,7 +163,7 @@ impl RequestContext {
         if access.permissions.iter().any(|it| withheld.contains(it)) {
             return Ok(permitted?);
         }
-        // An initiator who may no longer upload has no rights to the upload either.
+        // Whoever started an upload may list and abort it, but only while they are still allowed to upload parts.
         let write = self.access_for(Operation::UploadPart, access.key, None);
         self.permit(bucket, &write, &bucket.sharing.list, &context)?;
 
@@ -172,15 +175,16 @@ impl RequestContext {
             UploadLookup::Open(upload) if upload.initiator == key.owner => {
                 UploadInitiation::of(&upload).is_some_and(|it| it.initiator == identity_digest(key))
             }
-            // This may be the initiator retrying its own abort.
+            // The upload has ended, so its initiator is no longer known. Assume that this is the initiator retrying its own
+            // abort.
             UploadLookup::Ended => true,
             UploadLookup::Open(_) | UploadLookup::Unknown => {
                 return Err(ErrorCode::AccessDenied.into());
             }
         };
 
-        // Treat the initiator's account as if an ACL granted it the permission. The initiator itself is allowed unless a policy
-        // forbids it.
+        // Decide as if an ACL granted the permission to the account that started the upload. The user who started it needs no
+        // further grant, and is refused only if a policy explicitly denies the action.
         let as_granted = AccessList {
             owner: &bucket.owner,
             granted: access.permissions.iter().map(|it| it.name()).collect(),

@@ -78,7 +78,8 @@ pub(super) fn require_number(request: &RequestContext) -> Result<u16, OperationE
     })?)
 }
 
-/// A part's checksum must use the algorithm that its upload began with. A composite checksum needs one for every part.
+/// Checks that a part's checksum uses the algorithm that the upload was created with. If the upload uses a composite checksum,
+/// every part must come with a checksum.
 fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Result<(), S3Error> {
     let Some((kind, is_composite)) = upload.checksum else {
         return Ok(());

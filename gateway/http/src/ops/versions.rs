@@ -1,4 +1,4 @@
-//! The version that a request reads, and the headers that name versions.
+//! Finds the version that a request reads, and writes the version id headers of responses.
 
 use super::expiration::put_expiration;
 use super::{RequestContext, put_header};

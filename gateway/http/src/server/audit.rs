@@ -1,7 +1,7 @@
 //! The audit log: one line per request, whatever its outcome.
 //!
-//! Client-supplied text is logged as a string value: the log format quotes it once, so a line feed or an escape sequence cannot
-//! break out. Headers, queries and bodies are never logged as sent: they carry signatures and secrets.
+//! Text from clients is logged as a quoted string, so a line feed or an escape sequence in it cannot forge a log line. Headers,
+//! queries and bodies are never logged as sent: they carry signatures and secrets.
 
 use http::Method;
 use ringfort_catalog::AccessKey;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The other end of a connection, formatted once for all its requests.
+/// The address of a connection's peer, formatted once and reused for all requests on the connection.
 #[derive(Default)]
 pub(super) struct PeerText {
     ip: Option<IpAddr>,
@@ -64,14 +64,14 @@ pub(super) struct RequestLog {
     pub(super) bucket: Option<BucketName>,
     pub(super) key: Option<ObjectKey>,
     pub(super) version: Option<VersionId>,
-    /// The object that a copy reads.
+    /// The source object, if the request is a CopyObject or UploadPartCopy.
     pub(super) source: Option<String>,
     /// The ACL in the headers.
     pub(super) acl: Option<String>,
-    /// The access key id of a wrong or expired signature. Unknown ids are not logged, because they may be secrets in the wrong
-    /// field.
+    /// The access key id that the request claimed, if its signature was wrong or expired. An unknown id is not logged, because
+    /// the client may have sent its secret key in that field by mistake.
     pub(super) claimed_key_id: Option<String>,
-    /// The error code of the answer; empty if there is none.
+    /// The error code of the response; empty if there is none.
     pub(super) code: &'static str,
     /// The response's status. For an error inside a 200, this is the status that the error would normally have.
     pub(super) status: u16,
@@ -80,8 +80,8 @@ pub(super) struct RequestLog {
     /// The body bytes received and sent so far.
     pub(super) bytes: u64,
     pub(super) timeline: Timeline,
-    /// The totals already reported to live traces while the request was running. `traced_round` is the tracer's round at that
-    /// time.
+    /// The totals already reported to live traces while the request was running. `traced_round` says when, as a value of the
+    /// tracer's counter that ticks about once a second.
     pub(super) traced: TraceTotals,
     pub(super) traced_round: Option<u32>,
 }

@@ -51,7 +51,8 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
     Ok(answer)
 }
 
-/// Looks up the bucket whose CORS rules apply to `name`. A snapshot's alias uses the rules of its real bucket.
+/// Looks up the bucket whose CORS rules apply to `name`. If `name` addresses a snapshot, that is the bucket of which the snapshot
+/// was taken.
 #[boxed]
 async fn bucket_with_rules(
     gateway: &Gateway,
@@ -112,8 +113,9 @@ impl CorsContext {
         let found = match (name, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
             (Some(name), None, ..400) => match catalog.remembered_behind(name) {
-                // A change has just evicted the bucket from our cache, so load it. If it has CORS rules, the response needs
-                // `Vary`, or an HTTP cache would serve it to cross-origin requests too.
+                // A change has just evicted the bucket from our cache, so load it. Although this request is not cross-origin, its
+                // response needs `Vary` if the bucket has CORS rules. Otherwise an HTTP cache would serve the response to
+                // cross-origin requests too.
                 None => bucket_with_rules(gateway, name, false).await,
                 cached => Ok(cached),
             },

@@ -18,19 +18,20 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::watch;
 
-/// How much to read and discard from a client that is still sending after its answer is complete.
+/// How much to read and discard from a client that is still sending after its response is complete.
 const LINGER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How long a client that is still sending gets to read its response. Closing then sends a TCP reset, which may discard the
 /// response.
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(5);
 
-/// A listener's client: its address and its connection's slot.
+/// A client that a listener has accepted: its address, and the slot that counts it against the connection limit.
 pub(super) struct Client {
     pub(super) peer: Peer,
     pub(super) slot: Arc<Slot>,
 }
 
-/// Serves the connection until it ends or loses its slot to another one. On shutdown, finishes the current request first.
+/// Serves the connection until it ends or is evicted to make room for a new connection. On shutdown, finishes the current request
+/// first.
 pub(super) async fn serve<S>(
     gateway: Arc<Gateway>,
     stream: S,
@@ -131,10 +132,11 @@ async fn serve_http<S>(
 
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        // A client may close its side after its last request and still wait for the answers. If it is really gone, writes to it
+        // A client may close its side after its last request and still wait for the responses. If it is really gone, writes to it
         // will fail.
         .half_close(true)
-        // The guard enforces the head and idle timeouts, and forwards only complete heads.
+        // `GuardedStream` enforces the header and idle timeouts, and passes hyper only complete request heads. So hyper needs no
+        // timeout of its own.
         .header_read_timeout(None)
         .max_headers(super::framing::HEADERS_MAX + 10)
         .max_buf_size(buffer_bytes)
@@ -171,13 +173,13 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, is_sending: boo
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
             left = left.saturating_sub(count);
             if left == 0 {
-                // Stop reading, but stay connected until the timeout. nginx reads the response once it can send no more, and
-                // would take a reset for a failed gateway.
+                // Stop reading, but stay connected until the timeout. nginx reads the response only once it can send no more.
+                // Closing now would send a TCP reset, which nginx would treat as a failure of the gateway.
                 std::future::pending::<()>().await;
             }
         }
     };
-    // On timeout, the client has had enough time to read the answer.
+    // On timeout, the client has had enough time to read the response.
     let _ = tokio::time::timeout(LINGER_MAX, end).await;
 }
 

@@ -221,8 +221,8 @@ async fn rows_103_and_171_a_long_head_is_refused_with_its_own_code() {
     }
 }
 
-/// The connection closes after this response, because the unread body could be mistaken for the next request. The response must
-/// still arrive in full.
+/// The connection closes after this response, because the request's unread body could be mistaken for the next request. The
+/// response must still arrive in full.
 #[tokio::test]
 async fn an_answer_is_whole_where_the_body_before_it_was_not_read_and_the_client_is_slow() {
     let mut client = Client::connect_through(64, GatewayConfig::default());

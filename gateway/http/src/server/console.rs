@@ -20,7 +20,7 @@ pub(super) fn is_visit(parts: &Parts) -> bool {
 /// Redirects to the console.
 ///
 /// # Errors
-/// `AccessDenied` with directions, if the browser may be unable to reach it.
+/// `AccessDenied` with instructions for finding the console, if the browser may be unable to reach the console's address.
 pub(super) fn redirect(
     console: SocketAddr,
     headers: &HeaderMap,
@@ -54,7 +54,7 @@ fn location(console: SocketAddr, headers: &HeaderMap, origin: Origin) -> Option<
     let is_local =
         origin.address?.is_loopback() && address.map_or(host == "localhost", |it| it.is_loopback());
     let is_same_address = address == Some(console.ip()) && !console.ip().is_loopback();
-    // Both ports have the same TLS settings.
+    // The console's port has the same TLS settings as the S3 port, so reuse this request's scheme.
     let scheme = if origin.is_secure { "https" } else { "http" };
     let url = if console.ip().is_unspecified() || is_same_address {
         format!("{scheme}://{host}:{}/console/", console.port())

@@ -1,5 +1,5 @@
-//! PostObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>): an upload from an HTML form. The form
-//! names the sender and the parameters; after that it is handled as a PutObject.
+//! PostObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>): an upload from an HTML form. The form's
+//! fields hold the credentials and the parameters. Once they are read, the request is handled as a PutObject.
 
 use super::audit::RequestLog;
 use super::guard::ConnectionState;
@@ -53,8 +53,8 @@ pub(super) async fn post_object(
     let place = gateway.admit_unverified()?;
     let read = incoming.form(&boundary).await;
     drop(place);
-    // Check the form before reporting a missing length. minio-go's unsupported fan-out upload has no length, and should get the
-    // error that names the real problem.
+    // Check the form before reporting a missing length. minio-go's fan-out upload sends no length, and its error should name the
+    // real problem: that such uploads are not supported.
     if let Ok((form, _)) = &read {
         check_form(form)?;
     }
@@ -64,7 +64,7 @@ pub(super) async fn post_object(
     audit.key = Some(key.clone());
 
     let (verified, allowed, access_key) = match FormAuth::read(|name| form.get(name))? {
-        // The bucket's owner decides whether anonymous uploads are allowed.
+        // Accept an unsigned form for now. The bucket's policy and ACL decide later whether anonymous uploads are allowed.
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
         Some(auth) => {
             let id = auth.access_key_id();
@@ -112,7 +112,7 @@ pub(super) async fn post_object(
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
 
-    // Box this future, because it contains those of all operations.
+    // Box this future because it is large: it contains the futures of all operations.
     let stored = Box::pin(ops::run(Box::new(call), incoming)).await?;
     Ok(form_response(
         &form,
@@ -123,7 +123,8 @@ pub(super) async fn post_object(
     ))
 }
 
-/// Limits the file's size by the policy and by the body's length. A file that is certain to be too large is refused unread.
+/// Sets the allowed size of a form's file, from the range in the form's policy (`allowed`) and the length of the request body. A
+/// file that is certain to be too large is refused unread.
 fn with_size(
     verified: VerifiedRequest,
     allowed: FileSize,

@@ -1,9 +1,11 @@
 //! Finds where one request ends and the next begins: a strict check of HTTP/1.1 framing, before any parser sees a byte.
 //!
 //! HTTP libraries accept input that a proxy in front may interpret differently (bare line feeds, two Hosts, two lengths, a length
-//! with chunked encoding), and each is a way to smuggle a request. Whatever passes here is unambiguous. A head is forwarded whole
-//! or not at all; body bytes are counted and forwarded as they arrive. Pure: no IO, no time.
-//! RFC 9112; the tests name rows of `docs/internals/hostile-requests.md`.
+//! with chunked encoding), and each is a way to smuggle a request. Whatever passes here is unambiguous. A request's head (its
+//! request line and headers) is forwarded whole or not at all. Body bytes are counted and forwarded as they arrive.
+//!
+//! This module does no IO and reads no clock. It follows RFC 9112. The row numbers in test names refer to
+//! `docs/internals/hostile-requests.md`.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
@@ -33,7 +35,7 @@ static HEAD_END: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\r\n
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FramingState {
     Head,
-    /// This many more bytes of a body.
+    /// A body of known length. Holds the number of bytes that remain.
     Body(u64),
     ChunkState(ChunkState),
     /// The head was refused; nothing more is read.
@@ -84,12 +86,12 @@ impl Default for FramingValidator {
 }
 
 impl FramingValidator {
-    /// Whether no request has begun: closing now loses nothing.
+    /// Whether the connection is between requests, so that closing it loses no partly received request.
     pub(super) fn is_idle(&self) -> bool {
         self.next == FramingState::Head && self.pending.is_empty()
     }
 
-    /// Whether a head has begun but is incomplete.
+    /// Whether a part of a request's head (its request line and headers) has arrived, but not all of it.
     pub(super) fn is_in_head(&self) -> bool {
         self.next == FramingState::Head && !self.pending.is_empty()
     }
@@ -114,7 +116,8 @@ impl FramingValidator {
         }
     }
 
-    /// Stops reading. Returns whether the pending request is a HEAD.
+    /// Refuses the pending request, and ignores all further input. Returns whether its method is HEAD, in which case the error
+    /// response must have no body.
     pub(super) fn refuse(&mut self) -> bool {
         self.next = FramingState::Refused;
         std::mem::take(&mut self.pending).starts_with(b"HEAD ")
@@ -324,7 +327,7 @@ fn check_partial(head: &[u8]) -> Result<(), S3Error> {
     }
 }
 
-/// Checks a complete head and returns what follows it.
+/// Checks a complete request head, and returns what to expect next on the connection: a body, or the next head.
 fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     check_partial(head)?;
     let head = head.strip_suffix(b"\r\n\r\n").unwrap_or(head);
@@ -352,7 +355,7 @@ fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     if hosts > 1 || (hosts == 0 && is_1_1) {
         return Err(bad_request("A request must have exactly one Host header."));
     }
-    // If the two hosts differ, a proxy might use one and this server the other.
+    // Refuse a request whose URI and Host header name different hosts. A proxy might use one, and this server the other.
     if authority.is_some_and(|name| !host.eq_ignore_ascii_case(name.as_bytes())) {
         return Err(ErrorCode::InvalidURI.into());
     }
@@ -419,7 +422,8 @@ fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     let colon = memchr::memchr(b':', line).ok_or_else(malformed)?;
     let name = &line[..colon];
     let value = &line[colon + 1..];
-    // This also refuses whitespace around the name. Before it, that is a folded line; after it, an old trick to hide a header.
+    // This also refuses whitespace around the name. Leading whitespace marks an obsolete folded line, and trailing whitespace is
+    // an old trick for hiding a header.
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());
     }

@@ -1,4 +1,4 @@
-//! Tests which kinds of silence close a connection, with tokio's paused clock.
+//! Tests the timeouts that close a connection whose client stops sending or reading. They use tokio's paused clock.
 
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};

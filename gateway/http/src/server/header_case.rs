@@ -12,7 +12,8 @@ use hyper_util::rt::TokioIo;
 use std::cell::Cell;
 use std::convert::Infallible;
 
-/// A request with every header name that AWS does not write in lower case. A name must appear as often as a response may have it.
+/// A sample request from which hyper learns how to capitalise header names. It has every name that AWS does not write in lower
+/// case. If a response can have a header several times, the name must appear here that many times.
 const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
     Accept-Ranges:\r\n\
     Access-Control-Allow-Credentials:\r\n\
@@ -54,7 +55,7 @@ thread_local! {
     static SPELLINGS: [Extensions; 2] = [false, true].map(parse_sample);
 }
 
-/// Makes hyper write the response's header names in AWS's case.
+/// Makes hyper write the response's header names with the same capitalisation as AWS.
 pub(super) fn with_aws_case<B>(mut response: Response<B>) -> Response<B> {
     let is_usual = |name: &HeaderName| name.as_str().starts_with("x-") || USUAL.contains(name);
     let only_usual = response.headers().keys().all(is_usual);

@@ -1,6 +1,7 @@
-//! `/health/live`, `/health/ready`, `/health/writable` and MinIO's `/minio/health/…`, for load balancers: answered without credentials, before routing.
+//! The health endpoints for load balancers: `/health/live`, `/health/ready`, `/health/writable` and MinIO's `/minio/health/…`.
+//! They need no credentials, and are handled before S3 routing.
 //!
-//! Ready means: this gateway can serve as much as any other, and no shutdown has begun.
+//! A gateway is ready if it can serve requests as well as any other gateway, and has not begun to shut down.
 
 use super::browser::named_bucket;
 use crate::exchange::ResponseBody;
@@ -33,7 +34,7 @@ fn minio_health(
     parts: &Parts,
     check: &str,
 ) -> Option<(StatusCode, ResponseBody)> {
-    // In a virtual-hosted request, the whole path is an object key.
+    // If the Host header names a bucket, the whole path is an object key, so this is not a health check.
     if matches!(named_bucket(parts, gateway), Ok(Some(bucket)) if bucket.as_str() != "minio") {
         return None;
     }
@@ -49,7 +50,8 @@ fn minio_health(
                 (StatusCode::SERVICE_UNAVAILABLE, text(&readiness.reason))
             })
         }
-        // A 200 would promise that this machine can stop without an outage.
+        // MinIO's maintenance check asks whether this machine can stop without an outage. This endpoint cannot promise that, so
+        // it never returns 200.
         ("cluster" | "cluster/read", "maintenance=true") => Some((
             StatusCode::PRECONDITION_FAILED,
             text("check `ringfort status` before you stop a node"),

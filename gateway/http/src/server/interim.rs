@@ -1,8 +1,10 @@
-//! Keeps a client waiting while its upload crosses a slow link to the nodes, by repeating `100 Continue`.
+//! Keeps a client from timing out while the gateway forwards its upload to the storage nodes over a slow network, by repeating
+//! `100 Continue`.
 //!
-//! The gateway buffers a part of 8 MiB at once, and botocore (boto3, the aws CLI) then gives up after 60 s of silence. Its retry
-//! would only add to the queue. RFC 9110, 15.2, allows any number of interim responses, but some clients limit them, so only
-//! botocore gets them. hyper cannot send them, so they are written directly to the underlying stream.
+//! The gateway accepts an 8 MiB part into its buffers at once, so the client has finished sending and waits. botocore (boto3, the
+//! aws CLI) gives up after 60 s of silence, and its retry would only add to the backlog. RFC 9110, 15.2, allows any number of
+//! interim responses, but some clients limit them, so only botocore gets them. hyper cannot send them, so they are written
+//! directly to the underlying stream.
 
 use http::header::{EXPECT, USER_AGENT};
 use http::{Request, Version};
@@ -17,15 +19,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 const EVERY: Duration = Duration::from_secs(20);
 
-/// Tells a connection's [`InterimStream`] when to send a response.
+/// Tells a connection's [`InterimStream`] when to send another `100 Continue`.
 #[derive(Clone, Default)]
 pub(super) struct InterimResponses {
     is_due: Arc<AtomicBool>,
 }
 
 impl InterimResponses {
-    /// Returns a handle if the request should get interim responses: it comes from botocore, and has an `Expect` header. A proxy
-    /// that cannot forward interim responses does not forward that header either.
+    /// Returns a handle if the request should get repeated `100 Continue` responses: it comes from botocore, and has an `Expect`
+    /// header. A proxy that cannot forward interim responses does not forward that header either.
     pub(super) fn of<B>(&self, request: &Request<B>) -> Option<Self> {
         request.headers().get(EXPECT)?;
         let agent = request.headers().get(USER_AGENT)?.to_str().ok()?;
@@ -33,8 +35,8 @@ impl InterimResponses {
         (is_botocore && request.version() == Version::HTTP_11).then(|| self.clone())
     }
 
-    /// Sends interim responses until `response` is ready. This must run in the connection's task, which flushes whenever it
-    /// wakes.
+    /// Sends `100 Continue` periodically until `response` is ready. This must run in the connection's task: the interim response
+    /// is written on the next flush, and that task flushes whenever it wakes.
     pub(super) async fn until<T>(self, response: impl Future<Output = T>) -> T {
         let mut response = pin!(response);
         loop {
@@ -52,7 +54,7 @@ impl InterimResponses {
 pub(super) struct InterimStream<S> {
     stream: S,
     interim: InterimResponses,
-    /// The rest of an interim response, which goes before anything else.
+    /// The unsent rest of a `100 Continue` response. It must be written before any other bytes.
     unsent: &'static [u8],
 }
 
@@ -130,7 +132,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn interim_responses_come_whole_and_before_the_final_one() {
-        // The second client reads nothing until the final response is ready.
+        // Each case gives the seconds before the client starts reading, and the expected number of interim responses. In the
+        // second case, the client reads nothing until the final response is ready.
         for (reads_after, count) in [(0, 3), (100, 1)] {
             let ((mut client, server), interim) =
                 (tokio::io::duplex(7), InterimResponses::default());

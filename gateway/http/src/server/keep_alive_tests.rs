@@ -36,7 +36,7 @@ async fn answer(version: &str, document: Option<String>) -> String {
         std::future::ready(Ok::<_, Infallible>(answer))
     });
     let serving = http1::Builder::new().serve_connection(TokioIo::new(server), service);
-    // An answer that breaks off ends the connection with an error.
+    // Ignore the result, because an aborted response ends the connection with an error.
     tokio::spawn(async move { drop(serving.await) });
 
     let request = format!("PUT /b/k {version}\r\nhost: h\r\nconnection: keep-alive\r\n\r\n");
@@ -71,7 +71,8 @@ async fn white_space_stands_between_the_declaration_and_the_document() {
     }
 }
 
-/// An HTTP/1.0 client, which nginx is by default, reads until the connection closes.
+/// HTTP/1.0 has no chunked encoding, so the client reads until the connection closes. nginx uses HTTP/1.0 by default when it
+/// proxies.
 #[tokio::test(start_paused = true)]
 async fn a_client_of_http_1_0_gets_it_without_chunks_and_then_the_end() {
     let document = copy_object("e", 0, &Default::default());

@@ -33,9 +33,10 @@ pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminE
         return None;
     }
     let route = Route::find(&parts.method, path);
-    // Admin clients sign without a region, which no S3 client may do. MinIO's Python admin client can be given a region, and has
-    // the same user agent as its S3 client, so it counts only on known routes. `Dialect::of` is no help here: it also matches
-    // MinIO's other S3 clients, for which these paths are objects.
+    // Tell admin calls from S3 requests to a bucket named `minio`. Admin clients sign without a region, which no S3 client may
+    // do. But MinIO's Python admin client can be given a region, and has the same user agent as MinIO's Python S3 client. So that
+    // user agent counts as an admin client only on known admin routes. `Dialect::of` is no help here, because it also matches
+    // MinIO's other S3 clients, for which these paths are object keys.
     let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
         || has(USER_AGENT, "madmin-go/")
         || has(USER_AGENT, "minio-py/") && route.is_ok();
@@ -100,7 +101,7 @@ async fn run(
     let body = incoming.whole(BODY_BYTES_MAX).await?;
     drop(place);
     let auth = sigv4::parse_for(Service::MinioAdmin, &parts, Sha256::digest(&body).into())?;
-    // Signature Version 2 would cover neither the query nor the body.
+    // Require Signature Version 4, because Version 2 would sign neither the query nor the body.
     if !matches!(auth, sigv4::AuthRequest::Header(_)) {
         let why = "MinIO's admin API needs Signature Version 4";
         return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());

@@ -1,6 +1,6 @@
-//! The gateway's S3 listener: connections, limits, health, drain.
+//! The gateway's S3 listener: it accepts connections, enforces limits, serves health checks and shuts down gracefully.
 //!
-//! hyper is set up by hand, without a framework, for exact control over what is admitted and when it ends.
+//! hyper is set up by hand, without a framework, for exact control over which requests are accepted and when connections close.
 
 mod audit;
 mod browser;
@@ -122,7 +122,8 @@ impl Gateway {
     }
 
     /// Starts the jobs that every process needs, even one that serves no S3. They report traces, record damage, finalise
-    /// snapshots, and renew the Vault token if there is one. Snapshots are among them because any node's admin API can take one.
+    /// snapshots, and renew the Vault token if there is one. Every process needs the snapshot job, because a snapshot can be
+    /// taken through any node's admin API.
     pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
         let damage = self.damage().clone();
@@ -149,7 +150,10 @@ impl Gateway {
 
     /// Serves S3 and the health paths until `shutdown` turns true. Then `/health/ready` fails, and shortly afterwards new
     /// connections are refused; requests in progress get the configured grace period. With `tls`, only TLS connections are
-    /// served. The future is boxed so that all of S3 is compiled once, here, and not in each program that serves it.
+    /// served.
+    ///
+    /// The future is boxed so that the S3 handlers are compiled once, in this crate, and not in each program that calls this
+    /// function.
     #[must_use]
     pub fn serve(
         self: Arc<Self>,
@@ -190,8 +194,8 @@ impl Gateway {
         }
     }
 
-    /// Serves one connection without a listener, until it ends, or until `shutdown` turns true and its request is
-    /// answered.
+    /// Serves one connection that did not come from a listener. Returns when the connection ends. If `shutdown` turns true,
+    /// finishes the current request and then returns.
     pub async fn serve_connection<S>(self: Arc<Self>, stream: S, shutdown: watch::Receiver<bool>)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -199,7 +203,8 @@ impl Gateway {
         connection::serve(self, stream, None, shutdown).await;
     }
 
-    /// Accepts connections forever. If cancelled while a connection waits for a slot, it closes that connection.
+    /// Accepts connections forever. At the connection limit, a newly accepted connection waits for a free slot. Cancelling this
+    /// future closes that waiting connection.
     async fn accept_all(
         self: &Arc<Self>,
         listener: &TcpListener,

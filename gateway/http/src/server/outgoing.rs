@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// Why an answer's body was cut short. The connection is closed: a short body must not look complete.
+/// Why a response's body was cut short. The connection is closed: a short body must not look complete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
     #[error("cannot read the object: {0}")]
@@ -23,7 +23,7 @@ pub(super) enum BodyError {
     Failed,
 }
 
-/// A body being sent to a client. Its bytes are counted, and its request is in progress until it ends.
+/// A response body that is being sent. It counts the bytes sent, and keeps the request marked as in progress until the body ends.
 #[derive(Default)]
 pub(super) struct OutgoingBody {
     body: ResponseBody,

@@ -17,11 +17,11 @@ use ringfort_s3::sigv4::{self, Service};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// The version that every IAM form names.
+/// The value of the `Version` parameter in every IAM request.
 const IAM_VERSION: &str = "2010-05-08";
 
 /// Returns the service (IAM or STS) that a request is for, or `None` for S3. Such a request is a `POST /` or `GET /` signed for
-/// that service. An unsigned form goes to STS, the only service that accepts one.
+/// that service. An unsigned form goes to STS, because IAM accepts only signed requests.
 pub(super) fn service_of(parts: &Parts, base_domains: &[String]) -> Option<Service> {
     if !matches!(parts.method, Method::POST | Method::GET) || parts.uri.path() != "/" {
         return None;
@@ -88,7 +88,7 @@ async fn run(
         }
     };
 
-    // The URL and the body make one form, so a parameter in both counts as repeated.
+    // Parse the parameters of the URL and the body as one list, so that a parameter that appears in both counts as a duplicate.
     let in_url = parts.uri.query().unwrap_or_default().as_bytes();
     let form = QueryParameters::parse(&[in_url, b"&", &body[..]].concat())?;
     if key.is_none() && form.get("Version") == Some(IAM_VERSION) {
@@ -107,7 +107,7 @@ async fn run(
         origin: audit.origin,
         request_id: audit.request_id.clone(),
     };
-    // Box this future, because it contains those of all actions.
+    // Box this future because it is large: it contains the futures of all IAM and STS actions.
     let reply = Box::pin(dispatch(service, action, &call)).await?;
     Ok((action, reply))
 }

@@ -43,8 +43,8 @@ use tokio::time::Instant;
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// A request whose body is longer than this gets its own task, so that the connection keeps reading while the body is hashed and
-/// stored.
+/// The largest request body that is handled in the connection's own task. A request with a longer body gets a separate task, so
+/// that the connection keeps reading while the body is hashed and stored.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Answers a request. Never fails: any error becomes an error document.
@@ -231,7 +231,8 @@ fn record_outcome(
     })
 }
 
-/// Records a request's metrics and audit line. `real_status` differs from `status` only for an error inside a 200.
+/// Records a request's metrics and audit line. `status` is what the client was sent. If that was a 200 with an error in its body,
+/// `real_status` is the status that the error would normally have. Otherwise the two are equal.
 fn record_request(audit: &mut RequestLog, status: u16, real_status: u16, progress: &BodyProgress) {
     let took = audit.took();
     audit.status = real_status;
@@ -243,11 +244,11 @@ fn record_request(audit: &mut RequestLog, status: u16, real_status: u16, progres
     }
 }
 
-/// Makes an HTTP/1.0 response of unknown length close its connection. HTTP/1.0 has no chunked encoding, so only that can end the
-/// body.
+/// Makes an HTTP/1.0 response of unknown length close its connection. HTTP/1.0 has no chunked encoding, so closing is the only
+/// way to mark the end of the body.
 pub(super) fn end_with_connection(answer: &mut Response, version: Version) {
     if version == Version::HTTP_10 {
-        // Otherwise hyper adds its own "keep-alive".
+        // Mark the response as HTTP/1.0, or hyper would add its own `Connection: keep-alive`.
         *answer.version_mut() = Version::HTTP_10;
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(CONNECTION, close);
@@ -361,7 +362,7 @@ async fn handle(
     let dialect = call.dialect;
     let operation = call.routed.operation;
     let progress = Arc::clone(&incoming.progress);
-    // Box this future, because it contains those of all operations.
+    // Box this future because it is large: it contains the futures of all operations.
     let mut work = Box::pin(ops::run(call, incoming));
     let outcome = std::future::poll_fn(|context| {
         audit.bytes = progress.received();
@@ -405,7 +406,7 @@ pub(super) async fn authenticate(
     Ok((verified?, key))
 }
 
-/// Turns an error into an answer, and adds the headers that every answer carries.
+/// Turns an error into a response, and adds the headers that every response carries.
 fn finish(
     gateway: &Gateway,
     handled: Result<Response, S3Error>,
@@ -437,7 +438,8 @@ fn finish(
         }
     }
     headers.insert(SERVER, HeaderValue::from_static("Ringfort"));
-    // Do not wait for the rest of a refused body, and never parse it as a request.
+    // Close the connection if the request's body was not read to its end. That avoids waiting for the rest, and ensures that the
+    // rest is never parsed as a new request.
     if must_close || !progress.is_at_end() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }

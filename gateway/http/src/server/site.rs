@@ -1,4 +1,5 @@
-//! The route by which the paired site sends its identities and settings. Only that site's access key may use it.
+//! The route by which the paired site (the other cluster of a failover pair) sends its identities and settings. Only that site's
+//! access key may use it.
 
 use super::audit::RequestLog;
 use super::guard::ConnectionState;
@@ -12,7 +13,8 @@ use ringfort_s3::sigv4::{self, AuthRequest};
 use ringfort_site::{MESSAGE_BYTES_MAX, PATH, SiteError};
 use ringfort_wire::task::boxed;
 
-/// Whether a request is a call from the paired site. It cannot be an S3 request, because every S3 POST to a key has a query.
+/// Whether a request is a call from the other cluster of a failover pair. Such a call cannot be confused with an S3 request,
+/// because every S3 POST to a key has a query.
 pub(super) fn is_site_call(parts: &Parts) -> bool {
     parts.method == Method::POST && parts.uri.path() == PATH && parts.uri.query().is_none()
 }

@@ -61,7 +61,7 @@ impl RequestLog {
         drop(timings);
 
         let took = self.took();
-        // A request is slow if it takes one second, plus another for each 20 MB.
+        // A request counts as slow if it takes at least one second plus one more second for every 20 MB transferred.
         let is_slow = micros(took) >= 1_000_000 + self.bytes / 20;
         let severity = match (self.status, &cause) {
             _ if obstacle == Some(Obstacle::RateLimit) => Severity::Refused,

@@ -1,6 +1,6 @@
 //! Websites: serves a bucket's objects as pages, on a separate listener, to anyone who may read them.
 //!
-//! Guarantee: a visitor sees what an anonymous GetObject of the same key would return, and no more.
+//! A visitor sees only what an anonymous GetObject of the same key would return.
 
 use super::audit::RequestLog;
 use crate::exchange::{Response, ResponseBody, empty};
@@ -93,8 +93,8 @@ impl WebsiteContext<'_> {
         };
 
         let catalog = self.gateway.catalog();
-        // The cached bucket may be stale. Reading an object refreshes it if so, so a response counts only if the website's
-        // configuration is the same afterwards.
+        // The cached website configuration may be stale. Reading an object refreshes a stale cache, so compare the configuration
+        // afterwards, and use the response only if it is unchanged.
         let mut kept = catalog.remembered_bucket(&name);
         for _ in 0..ATTEMPTS_MAX {
             if let Some(website) = kept
@@ -146,7 +146,8 @@ impl WebsiteContext<'_> {
         CONDITION_AND_RANGE_HEADERS
             .iter()
             .for_each(|name| drop(whole.remove(*name)));
-        // An object that only redirects is usually empty, so a range request for it fails. It should still redirect.
+        // An object that exists only to redirect is usually empty, so a range request for it fails with 416. Look it up without
+        // the range, so that the visitor is still redirected.
         if error.status() == 416
             && let Ok(answer) = self.get(bucket, &key, true, &whole).await
             && let Some(sent) = own_redirect(&answer)
@@ -209,7 +210,7 @@ impl WebsiteContext<'_> {
             &self.request_id,
             permit,
         );
-        // Box this future, because it contains those of all operations.
+        // Box this future because it is large: it contains the futures of all operations.
         Box::pin(ops::read(call)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the digests of a copy in its source's manifest, so that the bytes need not be read. Pure.
+//! Looks up the MD5 and checksum for a copy request in the source object's metadata, so that the bytes need not be read. No IO.
 
 use crate::SourceObject;
 use crate::history::BUFFERED_BYTES_MAX;
@@ -49,10 +49,14 @@ pub(super) fn known_digests(
 
 /// Whether the ETag of a single-part source can be used as its MD5.
 ///
-/// That is unsafe after an import, a replication or a rewrite: they keep an ETag that may stem from another kind of encryption.
-/// Such bodies are recognised by their owner, which is a hidden upload. The exception is short bodies from other stores, which
-/// are recognised by their bucket. Clones use hidden uploads too, which matters because a clone's bucket does not record that its
-/// source had versions from other stores.
+/// That is unsafe for a version that was imported, replicated or rewritten. Such a version keeps its original ETag, which may
+/// have been computed under another kind of encryption and so may not be an MD5.
+///
+/// Those jobs store bodies through internal uploads, so the owner `BodyOwner::Upload` identifies them. The exception is short
+/// bodies from other stores. So no short body is trusted in a bucket that has versions from other stores.
+///
+/// A cloned bucket does not record whether its source had such versions. That is why it matters that cloning uses internal
+/// uploads too.
 fn is_etag_reusable(source: &SourceObject) -> bool {
     let head = &source.version.head;
     let is_native = !source.bucket.has_foreign_versions();

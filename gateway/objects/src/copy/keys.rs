@@ -1,4 +1,5 @@
-//! Decides whether a copy may share its source's data key. It may only if both protect the key in the same way.
+//! Decides whether a copied object may reuse its source's data key, the key that encrypts the body. That is allowed only if both
+//! objects protect the data key in the same way.
 //!
 //! A key that was stored unwrapped remains in old log segments and backups, where it could be used to decrypt an encrypted copy.
 //! Likewise, if a KMS key was rotated because it leaked, new copies must not use data keys that the leaked key has wrapped.

@@ -1,7 +1,8 @@
 //! Copies bodies. Objects never share chunks, so deleting one object never has to check another. But a new chunk can be a *link*,
 //! which shares its bytes on disk with an existing chunk.
 //!
-//! A link has its source's ciphertext, so a body with links has its source's data key. `keys` decides when that is allowed.
+//! A link has the same ciphertext as its source, so a body that contains links must use the source's data key. The module `keys`
+//! decides when that is allowed.
 
 mod digests;
 pub(crate) mod keys;
@@ -15,8 +16,8 @@ use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::{BodyList, ObjectHead};
 use ringfort_wire::message::LinkObstacle;
 
-/// The reason for copying bytes when the source's chunks are gone. The copy then falls back to an ordinary read, which finds
-/// rewritten chunks, reads from a tier, or reports the damage.
+/// The reason that is reported when a copy cannot share its source's chunks on disk because they are gone. The copy then falls
+/// back to an ordinary read, which finds rewritten chunks, reads from a tier, or reports the damage.
 const UNREADABLE: MoveReason = MoveReason::Declined(LinkObstacle::Missing);
 
 /// The source's chunks and parts if a copy may link to them (share their bytes on disk), or else the reason why it must copy all
@@ -30,7 +31,8 @@ impl SourceObject {
     }
 }
 
-/// Returns the reason why a body has no encrypted chunks in the cluster to link to, or `None` if it has some.
+/// Returns why a copy of this object cannot share its chunks on disk, for example because the body is in a remote tier. Returns
+/// `None` if the body has encrypted chunks in the cluster, which could be shared.
 fn lack_of_chunks(head: &ObjectHead) -> Option<MoveReason> {
     if head.only_tiered().is_some() {
         Some(MoveReason::Tier)

@@ -24,14 +24,15 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// How many chunks `is_fragmented` disregards, so that a few short chunks do not force a full copy.
+/// How many chunks `is_fragmented` leaves out of its count. A source with only a few short chunks can thus still share them with
+/// its copy, instead of being rewritten in full.
 const SHORT_CHUNKS_MAX: u64 = 32;
 
 /// What to copy.
 struct SourceRange<'a> {
     object: &'a SourceObject,
     bytes: Range<u64>,
-    /// The checksum that the copy gets.
+    /// The checksum algorithm for the new object or part.
     algorithm: ChecksumAlgorithm,
 }
 
@@ -43,8 +44,8 @@ struct WholeChunks {
 }
 
 impl ObjectHandle<'_> {
-    /// Returns the source's chunk list if a copy with these labels could link to any of the chunks, or else the reason why not.
-    /// Assumes that the copy may share the source's data key.
+    /// Checks whether a copy could share any of the source's chunks on disk. Returns the source's chunk list if so, and otherwise
+    /// the reason why not. `labels` are those of the new object. Assumes that the copy may reuse the source's data key.
     #[boxed]
     pub(crate) async fn link_source(
         &self,
@@ -77,7 +78,8 @@ impl ObjectHandle<'_> {
         Ok(Err(reason))
     }
 
-    /// Stores a range of another object. If `links` has a list, the new body must have the source's data key.
+    /// Stores a range of another object as a new body. If `links` is `Ok`, the new body may share the source's encrypted chunks
+    /// on disk, so `body_options` must have the source's data key.
     pub(crate) async fn copy_body(
         &self,
         body_options: BodyOptions<'_>,
@@ -120,8 +122,8 @@ impl ObjectHandle<'_> {
         Ok(written)
     }
 
-    /// Copies a range by linking to the whole chunks in it. The inner error gives the reason if all bytes have to be copied after
-    /// all.
+    /// Copies a range by sharing the on-disk bytes of the chunks that lie wholly within it. An inner `Err` says why sharing was
+    /// not possible; the caller must then copy all bytes.
     async fn link_range(
         &self,
         body_options: &BodyOptions<'_>,
@@ -222,9 +224,11 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the chunks are on average shorter than a quarter of the longest, so that a copy should join them.
+/// Whether the chunks are on average shorter than a quarter of the longest. A copy should then rewrite the data into full-size
+/// chunks.
 ///
-/// Clients append by copying an object as one part and uploading another. Each such append leaves one more short chunk.
+/// This happens when a client emulates appending: it starts a multipart upload, copies the object as the first part, and uploads
+/// new data as the second. Each such append leaves one more short chunk.
 fn is_fragmented(chunks: &[ChunkRef]) -> bool {
     let lengths = || chunks.iter().map(|it| u64::from(it.len));
     let total = lengths().sum::<u64>();

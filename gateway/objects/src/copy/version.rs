@@ -1,4 +1,4 @@
-//! Copies a version for a job, as it is stored: with its ETag, its parts, its labels and its encryption.
+//! Duplicates an object version for a background job. The duplicate keeps the original's ETag, parts, metadata and encryption.
 
 use super::{UNREADABLE, copy_failure, lack_of_chunks};
 use crate::swap::StagedBody;
@@ -71,7 +71,8 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    /// Copies a body by linking to its encrypted chunks in the cluster. Falls back to copying bytes if the chunks cannot be read.
+    /// Copies a body by creating chunks that share their bytes on disk with the source's encrypted chunks. Falls back to copying
+    /// bytes if the chunks cannot be read.
     async fn stage_links(
         &self,
         from: ObjectHandle<'_>,

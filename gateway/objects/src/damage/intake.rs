@@ -1,5 +1,5 @@
-//! The damage job that every process runs. It checks the versions that this process suspects of damage, and retries the records
-//! that it could not store yet.
+//! The job that feeds the damage log, and runs in every process. It checks the versions that this process suspects of being
+//! damaged. It also retries writing the log entries that could not be stored earlier.
 
 use super::judge::Verdict;
 use super::record::DamageRecord;
@@ -15,22 +15,24 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A suspicion is written to the log only if its check takes longer than this. A quicker check thus saves two writes.
+/// How long a suspected version is checked before the suspicion is written to the damage log. A check that finishes sooner saves
+/// two writes: adding that entry and removing it.
 const STORE_AFTER: Duration = Duration::from_secs(1);
-/// A check that takes longer than this is left to the cluster-wide job, so that other suspicions get their turn.
+/// The time limit for checking one suspected version, so that other suspicions get their turn. A longer check is left to the
+/// cluster-wide job.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after each batch. It limits the load from a flood of suspicions, or from a client that keeps retrying a lost object.
 const PAUSE: Duration = Duration::from_millis(200);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 impl DamageLog {
-    /// Turns this process's suspicions into records. Never returns.
+    /// Checks the versions that this process suspects of damage, and writes the findings to the damage log. Never returns.
     #[boxed]
     pub async fn record_damage(self) {
         join(self.take_in_all(), self.recheck_unsaved()).await;
     }
 
-    /// Waits until the suspicions of this process are in the log, but no longer than `limit`.
+    /// Waits until all damage that this process suspects has been checked or logged, but no longer than `limit`.
     pub(super) async fn await_intake(&self, limit: Duration) {
         let until = Instant::now() + limit;
         while Instant::now() < until
@@ -89,7 +91,8 @@ impl DamageLog {
                 record.reason = reason;
                 self.put_unless_known(&name, &record).await
             }
-            // A tier's scan also reports lost bodies that have reappeared, so check the existing record again.
+            // The loss is already in the log. But the scan of a tier (a remote store) also reports a lost body when it reappears,
+            // so recheck the logged entry.
             Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
                 match self.apply(&name, record, known).await? {
                     Some(open) => self.recheck(&open.name(), keys, true).await.map(drop),
@@ -101,7 +104,8 @@ impl DamageLog {
         }
     }
 
-    /// Stores a record unless it exists already, so that a repeated suspicion keeps its date and the progress of its check.
+    /// Stores a damage record unless it already exists. If the same damage is reported twice, the record thus keeps its first
+    /// date and the progress of its check.
     async fn put_unless_known(
         &self,
         name: &str,
@@ -113,7 +117,7 @@ impl DamageLog {
         }
     }
 
-    /// Keeps rechecking the records that exist only in this process's memory. Each check also tries to store its record.
+    /// Keeps rechecking the damage records that exist only in this process's memory. Each check also tries to store its record.
     async fn recheck_unsaved(&self) {
         let mut after: Option<String> = None;
         loop {

@@ -1,7 +1,7 @@
 //! Checks whether the version in a damage record can be read, and updates the log with the result.
 //!
-//! A version counts as lost only if every disk that should hold it has answered or has been written off. Any other failure
-//! changes nothing.
+//! A version counts as lost only if every disk that should hold it has answered or has been written off. If the read fails for
+//! another reason, such as an unreachable node, the check is inconclusive.
 
 use super::DamageLog;
 use super::record::{Cause, DamageRecord};
@@ -21,21 +21,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long one check keeps starting new reads. The next check continues where it stopped.
+/// The time after which a check of one version starts no further reads. The next check continues where this one stopped.
 const READ_BUDGET: Duration = Duration::from_secs(2);
 
 /// What a check has found.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The version can be read, or is gone.
+    /// The version is readable or has been deleted, so its damage record can be removed.
     Ended,
-    /// The version is lost, for this cause and reason.
+    /// The version is lost. Holds the kind of loss, and an explanation for the operator.
     Lost(Cause, String),
     /// The log already records this loss, so nothing was read.
     Known(Cause),
     /// Everything read so far is intact, but there is more to read.
     Unfinished,
-    /// The version exists, and nothing was read.
+    /// The version still exists, but this check did not try to read its body.
     Skipped,
     /// The check was inconclusive, for this reason.
     Unsure(String),
@@ -57,7 +57,7 @@ struct Found {
     to_check: VersionToCheck,
 }
 
-/// A record after its check.
+/// The result of rechecking a damage record.
 pub(super) struct Rechecked {
     /// The updated record, or `None` if it is no longer in the log.
     pub(super) record: Option<DamageRecord>,
@@ -65,8 +65,8 @@ pub(super) struct Rechecked {
 }
 
 impl DamageLog {
-    /// Checks a record again. A body in a tier is read only if `may_read_tier` is set, because the remote store charges for
-    /// requests.
+    /// Rechecks the damage record `name`, and updates the log. A body in a tier (a remote store) is read only if `may_read_tier`
+    /// is set, because the remote store charges for requests.
     #[boxed]
     pub(super) async fn recheck(
         &self,
@@ -110,7 +110,8 @@ impl DamageLog {
                 FoundBy::Rebuild | FoundBy::Scrub | FoundBy::Sweep
             );
         if record.cause == Cause::Suspected && body_cause != Cause::Body && is_about_disks {
-            // The body is in a tier. The disks hold at most a temporary copy, and readers fall back to the tier.
+            // The body is in a tier (a remote store), so damage on our disks loses nothing. They hold at most a temporary copy,
+            // and readers fall back to the tier.
             return Verdict::Ended;
         }
         if record.cause == Cause::Suspected && self.is_recorded(record, &body_cause).await {
@@ -146,7 +147,7 @@ impl DamageLog {
             && record.suspicion.disks.is_empty()
             && let Some(layout) = self.coordinator().layout()
         {
-            // A failed read cannot tell which disks used to hold the chunk, so name all disks that are out.
+            // A failed read cannot tell which disks used to hold the chunk, so name all disks that the cluster has given up on.
             let disks = layout.disks.iter();
             let out = disks.filter(|disk| disk.standing == DiskStanding::Out);
             record.add_disks(out.map(|disk| disk.id));
@@ -154,8 +155,8 @@ impl DamageLog {
         verdict
     }
 
-    /// Reads the current manifest of the record's version, and updates the record from it. Returns `None` if the version or its
-    /// bucket is gone.
+    /// Reads the current metadata of the version that a damage record names, and updates the record from it. Returns `None` if
+    /// the version or its bucket is gone.
     async fn find(&self, record: &mut DamageRecord) -> Result<Option<Found>, CatalogError> {
         let Some(bucket) = self.bucket_of(record).await? else {
             return Ok(None);
@@ -248,8 +249,8 @@ impl DamageLog {
         }
     }
 
-    /// Whether the log has an open or accepted record of this version with this cause. Returns `false` if the log cannot be read,
-    /// so that the version gets checked.
+    /// Whether the damage log already lists this version as lost for `cause`, even if an operator has accepted the loss. Returns
+    /// `false` if the log cannot be read, so that the version gets checked.
     async fn is_recorded(&self, record: &DamageRecord, cause: &Cause) -> bool {
         let lost = DamageRecord {
             cause: cause.clone(),
@@ -265,7 +266,8 @@ impl DamageLog {
         }
     }
 
-    /// Checks the body: first the chunk that failed, and then whatever else must be readable before the record can be closed.
+    /// Checks whether the version's body is readable. First reads the chunk that was reported, if any. Depending on the kind of
+    /// damage, the rest of the body must pass too before the version counts as intact.
     async fn judge_body(
         &self,
         record: &mut DamageRecord,
@@ -305,7 +307,8 @@ impl DamageLog {
         Ok(Verdict::Ended)
     }
 
-    /// Applies a verdict to the record stored under `name`. Returns the updated record, or `None` if it was closed.
+    /// Updates the damage record `name` with the result of a check. Returns the updated record, or `None` if it was removed from
+    /// the log.
     #[boxed]
     pub(super) async fn apply(
         &self,
@@ -337,7 +340,8 @@ impl DamageLog {
                 known.add_disks(record.suspicion.disks);
                 record = known;
             }
-            // The verdict relied on a record that has just been closed or cannot be read. So the loss is only a suspicion again.
+            // The check did not read the body, because the log already listed the version as lost. But that entry has since been
+            // removed, or cannot be read. So nothing proves the loss, and it is stored as a suspicion.
             _ if is_only_known => {
                 record.cause = Cause::Suspected;
                 return self.put(name, &record).await.map(|()| Some(record));
@@ -361,8 +365,8 @@ async fn judge_key(
 ) -> Option<Verdict> {
     let encoded = head.body.envelope()?;
     let opened = match Envelope::decode(encoded) {
-        // To close a record of a missing key, really unwrap the data key. `verify` is not enough: it also succeeds on a node that
-        // has no access to the key store.
+        // The log says that the KMS key is missing. Only unwrapping the data key proves that it is back. `verify` is not enough:
+        // it also succeeds on a node that has no access to the key store.
         Ok(envelope) if matches!(record.cause, Cause::Key(_)) => keys.open(&envelope).await,
         _ => keys.verify(encoded).await,
     };
@@ -398,7 +402,7 @@ fn body_verdict(
     }
 }
 
-/// Turns a KMS error into a verdict. Returns `None` if the error says nothing about this record.
+/// Turns a KMS error into a verdict. Returns `None` if the error says nothing about the damage that `record` describes.
 fn key_verdict(record: &DamageRecord, head: &ObjectHead, error: KmsError) -> Option<Verdict> {
     let envelope = head
         .body
@@ -421,7 +425,7 @@ pub(crate) fn wrong_parity(chunk: ChunkId) -> String {
     format!("the parity of chunk {chunk} does not decode to its data")
 }
 
-/// The destinations that have received a version, as `REMOTE/BUCKET`.
+/// Returns the replication destinations that have received this version, each as `REMOTE/BUCKET`.
 fn remotes_of(bucket: &Bucket, head: &ObjectHead) -> Vec<String> {
     let Some(rules) = bucket.settings.replication.as_deref() else {
         return Vec::new();

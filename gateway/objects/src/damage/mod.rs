@@ -1,8 +1,8 @@
 //! The damage log: versions that cannot be read, from the first suspicion until they are repaired, deleted or accepted as lost.
 //!
-//! Any component may [suspect](ringfort_coordinator::Coordinator::suspect_damage) a version. A loss is recorded only by a check
-//! that has read the version's manifest again. Only a check or an operator closes a record. A record never causes a deletion or a
-//! repair.
+//! Any component may [suspect](ringfort_coordinator::Coordinator::suspect_damage) a version. The version is logged as lost only
+//! after a check that has reread its metadata. Only a check or an operator can resolve an entry. The log is purely informational:
+//! an entry never triggers a deletion or a repair.
 
 mod intake;
 mod judge;
@@ -24,15 +24,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
-/// How many records a process checks or reads at once.
+/// How many damage records a process checks or reads at once.
 const AT_ONCE: usize = 16;
 
-/// How often versions and records are checked.
+/// How often stored versions are verified, and entries of the damage log are rechecked.
 #[derive(Clone, Copy, Debug)]
 pub struct VerificationPace {
     /// How often a pass over all versions begins. Zero disables these passes.
     pub period: Duration,
-    /// How often open records are checked again.
+    /// How often the unresolved entries of the damage log are rechecked.
     pub recheck_every: Duration,
     /// How many versions, chunks or records a pass checks in a second, at most.
     pub versions_per_s: u32,
@@ -58,9 +58,10 @@ pub struct DamageLog {
 /// The state of the damage log that exists only in this process's memory.
 #[derive(Default)]
 pub(crate) struct LocalState {
-    /// The records that the cluster has not stored, by name.
+    /// The damage records that have not been written to the cluster yet, by name.
     unsaved: Mutex<BTreeMap<String, DamageRecord>>,
-    /// How many new records this process has written into the reserved space of full disks.
+    /// How many new damage records this process has written while disks were full, using the free space that disks hold in
+    /// reserve.
     in_reserve: AtomicUsize,
     /// Whether a batch of suspicions has been taken from the queue and is not in the log yet.
     is_taking_in: AtomicBool,

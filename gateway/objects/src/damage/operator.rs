@@ -1,4 +1,5 @@
-//! What the admin API does with the log: summing it up, listing, checking and accepting.
+//! The admin API's operations on the damage log: summarising it, listing and rechecking its entries, and accepting losses as
+//! permanent.
 
 use super::record::{ACCEPTED, DamageRecord, LOST, OPEN, folder_of, key_part};
 use super::{AT_ONCE, DamageLog};
@@ -16,12 +17,13 @@ const NAMES_PER_PAGE: usize = 1_000;
 const RECORDS_PER_PAGE: usize = 64;
 const EXAMPLES: usize = 3;
 const GROUPS_MAX: usize = 32;
-/// How long a summary waits for this process's pending suspicions, so that it includes damage that a request has just found.
+/// How long a summary waits for this process to log the damage that it suspects. The summary then includes damage that a request
+/// has only just found.
 const INTAKE_WAIT: Duration = Duration::from_millis(1_500);
 /// The time limit for reading a summary. The cluster's status must not hang if the log's partition has no quorum.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The records with one cause.
+/// A count of the damage records that share one cause, with the names of a few examples.
 #[derive(Default)]
 struct Folder {
     count: u64,
@@ -29,12 +31,12 @@ struct Folder {
     examples: Vec<String>,
 }
 
-/// Records with their names.
+/// Damage records, each paired with the name under which it is stored.
 type Selection = Vec<(String, DamageRecord)>;
 
 impl DamageLog {
-    /// Summarises the open records by cause, and the progress of verification. If the log cannot be read, the summary covers only
-    /// the records in this process's memory.
+    /// Summarises the unresolved damage records by cause, and reports how far the scheduled verification has got. If the log
+    /// cannot be read, the summary covers only the records in this process's memory.
     #[boxed]
     pub async fn summary(&self) -> DamageState {
         self.await_intake(INTAKE_WAIT).await;
@@ -59,8 +61,8 @@ impl DamageLog {
     }
 
     async fn read_summary(&self) -> Result<DamageState, CatalogError> {
-        // Read the progress before the records. A pass logs its findings before it ends, so a finished pass never appears without
-        // them.
+        // Read the verification's progress before the damage records. A pass logs its findings before it ends, so in this order
+        // the summary never shows a finished pass without its findings.
         let verification = self.verification().await?;
         let (groups, (accepted, _)) =
             tokio::try_join!(self.groups(), self.names(ACCEPTED, None, 1))?;
@@ -73,7 +75,7 @@ impl DamageLog {
         })
     }
 
-    /// Groups the open records by cause. Counts at most one page of records for each cause.
+    /// Groups the unresolved damage records by cause. Counts at most one page of records for each cause.
     async fn groups(&self) -> Result<Vec<DamageGroup>, CatalogError> {
         let mut folders = BTreeMap::new();
         let mut after: Option<String> = None;
@@ -103,7 +105,7 @@ impl DamageLog {
         Ok(groups.collect())
     }
 
-    /// A page of records.
+    /// Returns one page of the damage records that match `query`.
     ///
     /// # Errors
     /// If the query is invalid, its bucket does not exist, or the log cannot be read.
@@ -115,8 +117,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Checks a page of records now, and returns those that remain. If a large version needs more time, the returned cursor
-    /// points at the same page again.
+    /// Rechecks one page of damage records now, and returns those that are still in the log afterwards. If a large version needs
+    /// more time, the returned cursor points at the same page again.
     ///
     /// # Errors
     /// As [`Self::list`], and if the log cannot be written.
@@ -142,8 +144,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Marks a page of lost versions as accepted, and calls `accepted` for each. Versions that are only suspected cannot be
-    /// accepted.
+    /// Records that an operator accepts the loss of one page of versions, and calls `accepted` for each version. Versions that
+    /// are only suspected cannot be accepted.
     ///
     /// # Errors
     /// As [`Self::check`].
@@ -159,10 +161,12 @@ impl DamageLog {
         }
         let (selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
         let moves = selected.iter().map(|(name, record)| async move {
-            // Store the accepted record before removing the open one, so that a concurrent check cannot reopen the loss.
+            // Store the entry that marks the loss as accepted before removing the unresolved entry. Otherwise a concurrent check
+            // could find neither, and report the loss as new.
             if let Some(accepted_name) = record.accepted_name() {
                 let stored = self.put(&accepted_name, record).await;
-                // If storing fails, drop the copy in memory too. Otherwise it would be stored later, without an audit entry.
+                // A failed `put` keeps the record in memory for a retry. Remove it from there, or the loss would be accepted
+                // later without an audit entry.
                 stored.inspect_err(|_| drop(self.local().unsaved.lock().remove(&accepted_name)))?;
             }
             let version = record.describe();
@@ -174,7 +178,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Returns the next records that match the query, and an empty page that holds the cursor after them.
+    /// Returns the next damage records that match the query. Also returns a page for the caller to fill, in which the cursor for
+    /// the next call is already set.
     async fn select(
         &self,
         prefix: &str,
@@ -251,8 +256,8 @@ fn count(folders: &mut BTreeMap<String, Folder>, names: Vec<String>) {
     }
 }
 
-/// Summarises the records with one cause. If all sampled records have just been closed, the cause is unknown, so any remaining
-/// records are reported as suspected until the next summary.
+/// Summarises damage records that share a cause. The cause is read from `examples`. If all examples have just been removed from
+/// the log, the cause is unknown, so this summary reports any remaining records as merely suspected.
 fn group<'a>(
     folder: &Folder,
     examples: impl Iterator<Item = &'a DamageRecord>,

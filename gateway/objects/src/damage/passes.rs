@@ -1,4 +1,5 @@
-//! The shared job that verifies all versions on a schedule, and checks open records again. Each pass resumes at a stored cursor.
+//! The cluster-wide job that verifies all versions on a schedule, and rechecks the entries of the damage log. Each pass resumes
+//! at a stored cursor.
 
 use super::record::{ACCEPTED, LOST, OPEN, SUSPECTED};
 use super::{AT_ONCE, DamageLog};
@@ -18,7 +19,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const LEASE: Duration = Duration::from_secs(20);
-/// Roughly how many lost bodies one pass tries to read from tiers, unless one of them turns out to be readable again.
+/// Roughly how many lost bodies one pass tries to read from tiers (remote stores). More are read if one of them turns out to be
+/// readable.
 const TIER_READS_PER_PASS: u64 = 8;
 
 /// The set of things that a pass checks.
@@ -26,7 +28,7 @@ const TIER_READS_PER_PASS: u64 = 8;
 enum Task {
     Suspicions,
     Losses,
-    /// The accepted losses, and then all versions.
+    /// Rechecks the losses that an operator has accepted, and then verifies all versions.
     Versions,
 }
 
@@ -52,7 +54,8 @@ impl Task {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TaskRecord {
     lease: Lease,
-    /// Whether a new pass is needed because a queue of suspicions has overflowed since the last pass began.
+    /// Whether an extra pass is needed. This is set when a queue of damage reports has overflowed since the last pass began,
+    /// because the dropped reports must be found again.
     is_requested: bool,
     running: Option<Pass>,
     finished: Option<Pass>,
@@ -75,15 +78,16 @@ struct Pass {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Position {
-    /// After the record with this name.
+    /// The pass is rechecking damage records, and continues after the record with this name.
     Records(Option<String>),
-    /// At this cursor of `verify`.
+    /// The pass is verifying versions, and continues at this cursor of the `verify` module.
     Versions(Option<String>),
 }
 
 impl TaskRecord {
-    /// Whether a pass should run now. Besides its regular period, a pass is due after `unsafe-recover` (a new era), which may
-    /// lose bodies. It is also due if the last pass is dated in the future, because its real age is then unknown.
+    /// Whether a pass should run now. Besides its regular period, a pass is due after `unsafe-recover` has run, because that
+    /// command may lose bodies (it shows as a change of `era`). It is also due if the last pass is dated in the future, because
+    /// its real age is then unknown.
     fn is_due(&self, period_ms: u64, now_ms: u64, era: Era) -> bool {
         let is_recent = |last: &Pass| {
             let earliest_ms = (last.began_ms).saturating_sub(period_ms.min(CLOCK_TOLERANCE_MS));
@@ -97,7 +101,7 @@ impl TaskRecord {
 }
 
 impl DamageLog {
-    /// Verifies versions and checks records, together with the other gateways. Never returns.
+    /// Verifies versions and rechecks damage records, sharing the work with the other gateways. Never returns.
     #[boxed]
     pub async fn verify_on_schedule(self) {
         let environment = self.coordinator().environment().clone();
@@ -138,10 +142,11 @@ impl DamageLog {
         })
     }
 
-    /// Rechecks the named records, which are a batch out of about `total`. Returns whether any check has more to read.
+    /// Rechecks one batch of damage records. `total` estimates how many records the whole pass covers. Returns whether any check
+    /// has more to read.
     ///
-    /// Only a random sample of the bodies in tiers is read. If any record is closed, the others are probably readable too, so the
-    /// batch is then checked again in full.
+    /// Of the bodies in tiers (remote stores), only a random sample is read. If any record turns out to be resolved, the other
+    /// bodies are probably readable too, so the batch is then rechecked without sampling.
     pub(super) async fn recheck_all(
         &self,
         names: &[String],
@@ -259,7 +264,7 @@ impl SharedJob for Passes {
 struct PassSteps<'a> {
     log: &'a DamageLog,
     task: Task,
-    /// How many records the previous pass checked.
+    /// How many damage records the previous pass checked.
     records_before: u64,
 }
 
@@ -294,7 +299,8 @@ impl BucketPass for PassSteps<'_> {
     }
 }
 
-/// Each of these steps also returns how many items it checked, which sets the pause before the next step.
+/// The steps of a pass. Each returns whether more work remains, and how many items it checked. That number determines the pause
+/// before the next step.
 impl PassSteps<'_> {
     #[boxed]
     async fn recheck_page(
@@ -351,7 +357,7 @@ impl PassSteps<'_> {
             return Ok((Step::Done, 0));
         }
         pass.position = Position::Versions(page.next);
-        // This kind of check counts one byte per chunk, so `bytes_read` is the number of chunks.
+        // The scheduled verification counts one byte for each chunk that it checks, so `bytes_read` is the number of chunks.
         Ok((Step::More, page.report.versions.max(page.report.bytes_read)))
     }
 }

@@ -15,7 +15,7 @@ use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
-/// What the log says about a version's body.
+/// What the damage log says about a version's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoggedDamage {
     /// An operator has accepted that the body is lost.
@@ -25,7 +25,7 @@ pub enum LoggedDamage {
 }
 
 impl Objects {
-    /// What the log says about the body of a version.
+    /// Returns what the damage log says about the body of a version.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -44,7 +44,8 @@ impl Objects {
             ..suspected.clone()
         };
 
-        // A record moves from suspected to lost to accepted. Look in that order, so that a record is not missed while it moves.
+        // A damage record is stored under a new name as it goes from suspected to lost to accepted. Look the names up in that
+        // order, so that a concurrent change cannot make us miss the record.
         let mut logged = None;
         for name in [suspected.name(), lost.name()] {
             let open = log.get(&name).await?;

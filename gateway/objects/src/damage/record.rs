@@ -21,10 +21,11 @@ pub(super) const SUSPECTED: &str = "damage/open/suspected/";
 pub(super) const LOST: &str = "damage/open/lost/";
 pub(super) const ACCEPTED: &str = "damage/accepted/";
 
-/// A version that is lost, or may be.
+/// An entry of the damage log: an object version that is lost, or suspected to be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DamageRecord {
-    /// The report that led to this record. Once a check has found the version, the report names it by its id.
+    /// The damage report that led to this record. Once a check has found the affected version, the report is updated to name that
+    /// version's id.
     pub(super) suspicion: Suspicion,
     pub(super) cause: Cause,
     /// What the last check has found.
@@ -35,7 +36,8 @@ pub(super) struct DamageRecord {
     pub(super) version_id: String,
     /// The replication destinations that have a copy of the version.
     pub(super) remotes: Vec<String>,
-    /// How far the check has got: the owner that identifies the body, and the number of chunks read so far.
+    /// How far an unfinished check has got: which body it was reading (identified by the write that created it), and how many
+    /// chunks it has read.
     pub(super) progress: Option<(BodyOwner, u64)>,
 }
 
@@ -48,14 +50,14 @@ pub(super) enum Cause {
     Suspected,
     Body,
     Parity,
-    /// The body is lost in the tier with this name.
+    /// The body is lost in a tier (a remote store). Holds the tier's name.
     Tier(String),
     /// The encryption key `NAME:GENERATION` is missing.
     Key(String),
 }
 
 impl Cause {
-    /// The cause if this version's body is lost.
+    /// Returns the cause to log if this version's body is lost: `Tier` if the body is in a remote store, and otherwise `Body`.
     pub(super) fn of_body(head: &ObjectHead) -> Self {
         head.tiered().map_or(Self::Body, |it| Self::Tier(it.tier))
     }
@@ -85,7 +87,7 @@ impl DamageRecord {
         }
     }
 
-    /// The name under which the record is stored while it is open.
+    /// Returns the name under which this damage record is stored, as long as no operator has accepted the loss.
     pub(super) fn name(&self) -> String {
         let it = &self.suspicion;
         let key = key_part(it.bucket, Some(it.key.as_str()));
@@ -103,7 +105,8 @@ impl DamageRecord {
         format!("{LOST}{folder}{key}{}", digest(&it.version))
     }
 
-    /// The name under which the record is stored once its loss is accepted. Returns `None` for a mere suspicion.
+    /// Returns the name under which this damage record is stored once an operator has accepted the loss. Returns `None` if the
+    /// loss is only suspected.
     pub(super) fn accepted_name(&self) -> Option<String> {
         let name = self.name();
         Some(format!("{ACCEPTED}{}", name.strip_prefix(LOST)?))
@@ -136,7 +139,8 @@ impl DamageRecord {
     }
 }
 
-/// Returns the substring shared by the names of all records of a bucket, or of one key in it.
+/// Returns a substring for filtering damage records by name. It matches all records of `bucket`, or only those of `key` if one is
+/// given.
 pub(super) fn key_part(bucket: BucketId, key: Option<&str>) -> String {
     match key {
         Some(key) => format!("/{bucket}/{}-", digest(&key)),

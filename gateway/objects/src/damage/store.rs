@@ -1,5 +1,6 @@
-//! Stores damage records in the catalog's ledger, which can be written even when disks are full. If the cluster's feature level
-//! is too low or the ledger has no quorum, a record stays in this process's memory.
+//! Stores damage records in the ledger, a part of the cluster's catalog that can be written even when disks are full. A record
+//! stays in this process's memory if the ledger has no quorum, or if the cluster's feature level does not support the damage log
+//! yet.
 
 use super::DamageLog;
 use super::record::{DamageRecord, OPEN};
@@ -10,13 +11,14 @@ use ringfort_wire::task::boxed;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
-/// How many records a process keeps in memory, in at most 20 MB.
+/// The most damage records that a process keeps in memory while it cannot store them. They take at most 20 MB.
 const UNSAVED_MAX: usize = 10_000;
-/// The most records that a process writes into the reserved space of full disks. Deletions need that space too.
+/// The most damage records that a process writes while disks are full. Such writes use the free space that disks hold in reserve,
+/// which deletions need too.
 const IN_RESERVE_MAX: usize = 1_000;
 
 impl DamageLog {
-    /// Whether the cluster may store the log.
+    /// Whether the cluster's feature level allows storing the damage log. If not, each process keeps its records in memory.
     pub(super) fn is_durable(&self) -> bool {
         let layout = self.coordinator().layout();
         layout.is_some_and(|layout| layout.level >= level::DURABLE_DAMAGE_LOG)
@@ -99,7 +101,7 @@ impl DamageLog {
         Err(CatalogError::Busy)
     }
 
-    /// The next names with a prefix, in byte order, and whether more follow.
+    /// Returns the next names of damage records that start with `prefix`, in byte order, and whether more follow.
     #[boxed]
     pub(super) async fn names(
         &self,

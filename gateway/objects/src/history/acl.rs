@@ -1,4 +1,5 @@
-//! Replicates an object's owner and ACL between paired sites. They are sent separately from the object's tags and lock.
+//! Replicates an object's owner and ACL between the two clusters of a failover pair. The owner and ACL are sent separately from
+//! the object's tags and lock.
 
 use super::Stamp;
 use crate::ObjectHandle;
@@ -28,8 +29,8 @@ pub struct ReplicaAcl {
 }
 
 impl ReplicaAcl {
-    /// Returns an object's ACL, or `None` if none was ever set. That way, a copy that arrived without its ACL cannot erase the
-    /// original's.
+    /// Returns an object's ACL, or `None` if none was ever set. There is then no ACL to send, so an object that was replicated
+    /// here without its ACL cannot erase the ACL of the original.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Option<Self> {
         let acl = Self {
@@ -39,14 +40,15 @@ impl ReplicaAcl {
         (acl != Self::default()).then_some(acl)
     }
 
-    /// Whether a client here has set an object's ACL since the paired site last got it.
+    /// Whether a client of this cluster has changed the object's ACL, and the change has yet to be sent to the paired site.
     #[must_use]
     pub fn is_unsent(extensions: &Extensions) -> bool {
         extensions.bytes(ExtensionTag::ACL_UNSENT).is_some()
     }
 
-    /// Gives an object this received ACL, and returns whether that changed anything. Only the leading site sends ACLs, so the
-    /// received one wins unless the object has already seen both it and a later change.
+    /// Applies this ACL, received from the paired site, to an object. Returns whether anything changed. Only the leader of the
+    /// pair sends ACLs, so the received ACL wins, unless the version vectors show that the object's ACL has already superseded
+    /// it.
     pub(super) fn apply(&self, extensions: &mut Extensions, bucket_owner: &str) -> bool {
         let mut held = Self::of(extensions).unwrap_or_default();
         if held == *self || held.stamp.follows(&self.stamp) {

@@ -17,20 +17,20 @@ use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::merge::Origin;
 use ringfort_wire::task::boxed;
 
-/// The error code for an append whose key has changed since the caller read its history.
+/// The error code for appending a version to a key that has changed since the caller read the key's history.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
 
 pub(super) struct Append<'a> {
     pub(super) version: &'a ForeignVersion,
-    /// `None` for a delete marker.
+    /// The object to append, or `None` to append a delete marker.
     pub(super) object: Option<NewObject>,
     /// Whether the version keeps its id from the other store. If not, it gets a new id like a client's write.
     pub(super) keeps_id: bool,
 }
 
 impl ObjectHandle<'_> {
-    /// Appends a version whose body is already stored under an open hidden upload. If `head` is `None`, appends a delete marker.
-    /// Returns `false` if the version is the newest one already.
+    /// Appends a version whose body is already stored by an internal upload that is still open. If `head` is `None`, appends a
+    /// delete marker. Returns `false` if the version is the newest one already.
     #[boxed]
     pub async fn append_stored(
         &self,
@@ -50,8 +50,9 @@ impl ObjectHandle<'_> {
         Ok(!matches!(outcome.await?, Proposed::Refused(_)))
     }
 
-    /// Whether the key, given its `state`, has a version with this id. Both imported and native ids are tried, because a
-    /// recovered cluster may still have the version under its native id.
+    /// Whether the key, given its `state`, has a version with this id. The id is looked up both as one imported from another
+    /// store and as one issued by this cluster, because a recovered cluster may still have the version under the id that it
+    /// issued itself.
     #[boxed]
     pub async fn has_version(
         &self,
@@ -133,8 +134,8 @@ impl Append<'_> {
                 == self.object.as_ref().map(|it| &it.head.etag)
     }
 
-    /// Whether to reject the version, because the key already has its id or a client has deleted it permanently. Returns `Err`
-    /// with a row that has to be read before this can be decided.
+    /// Whether to reject the incoming version, because the key already has a version with that id, or a client has permanently
+    /// deleted that version. `Err` names a stored row that the caller must read before asking again.
     pub(super) fn is_unwanted(
         &self,
         state: &KeyState,
@@ -160,7 +161,8 @@ impl Append<'_> {
             row.map(|it| it.state.as_ref()).ok_or(RowRead { id, body })
         };
         let aliased = read(Alias::row_for(original_id))?.and_then(KeyState::aliased_version);
-        // Check the version's own row too: an abandoned insertion leaves an alias for a version that does not exist.
+        // The alias maps the imported id to an internal one. Check that the version behind it exists, because an abandoned
+        // insertion leaves an alias without a version.
         match aliased.filter(|version| state.counts_row(*version)) {
             Some(version) => {
                 Ok(read(version)?.and_then(KeyState::original_id) == Some(original_id))

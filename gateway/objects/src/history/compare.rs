@@ -1,4 +1,5 @@
-//! Walks a bucket's histories to tell what it showed earlier, what has changed, and what its snapshots hold. Changes nothing.
+//! Read-only reports on a bucket's version history: which objects the bucket had at an earlier time, what has changed between two
+//! times, and how much space its snapshots use.
 
 use super::{HistoryEntry, KeyHistory};
 use crate::rewind::past::Past;
@@ -24,7 +25,7 @@ const PAGE_ENTRIES: usize = 1_000;
 pub enum Moment {
     /// A snapshot.
     Snapshot(Generation),
-    /// Milliseconds since 1970. Versions that have been removed since then are not known.
+    /// A time in milliseconds since 1970. Unlike a snapshot, it cannot show versions that have since been removed.
     Date(u64),
     /// The present.
     Now,
@@ -40,7 +41,7 @@ pub struct KeyRange<'a> {
 }
 
 impl KeyHistory {
-    /// The object that the key shows at a moment.
+    /// Returns the object that was the key's current version at `moment`, if there was one.
     pub(crate) fn object_at(&self, moment: Moment) -> Option<&HistoryEntry> {
         let shown = match moment {
             Moment::Snapshot(generation) => self.shown_in(generation),
@@ -119,12 +120,14 @@ impl Objects {
         };
 
         page.next = self.walk(bucket, range, visit).await?;
-        // A folder is skipped by jumping to its name plus `char::MAX`. A key that sorts even later would list the folder twice.
+        // The walk skips a folder by jumping to the folder's name followed by `char::MAX`. If a key in the folder sorts even
+        // after that, the folder is listed twice, so remove duplicates.
         page.folders.dedup();
         Ok(page)
     }
 
-    /// Counts, for the next page of keys, the space that each snapshot shows and the space that it keeps from being freed.
+    /// Measures snapshot usage for the next page of keys. For each snapshot, counts the size of the objects in it, and the space
+    /// that it keeps from being freed.
     #[boxed]
     pub async fn space_page(
         &self,
@@ -218,7 +221,7 @@ fn count_space(history: &KeyHistory, generations: &[Generation], page: &mut Spac
         .map(|it| history.object_at(Moment::Snapshot(*it)));
     let shown: Vec<_> = shown.collect();
     let mut spaces = page.snapshots.iter_mut();
-    // The snapshots that show one version are consecutive.
+    // Group the snapshots by the version that they show. Snapshots that show the same version are always adjacent in the list.
     for sharers in shown.chunk_by(|one, other| change_of(*one, *other).is_none()) {
         let version = sharers.first().copied().flatten();
         let object = version.and_then(|it| it.object.as_ref());

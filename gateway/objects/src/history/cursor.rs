@@ -1,7 +1,8 @@
 //! Tracks what replication has written under a key in a third-party S3 store. No IO.
 //!
-//! Such a store cannot say who wrote its current version, so the key here has to remember. A record on each object would not be
-//! enough: delete markers have none, and an object may be deleted permanently.
+//! Such a store cannot say whether replication or one of its own clients wrote its current version. So we remember what we wrote,
+//! in the state of the local key. Remembering it in each object version would not be enough: delete markers cannot hold such
+//! data, and a version may be deleted permanently.
 
 use super::destination_id;
 use ringfort_catalog::Bucket;
@@ -25,14 +26,16 @@ pub struct CopyCursor {
     pub top: Option<CopyTop>,
     /// Writes whose outcome is unknown, oldest first.
     pub doubtful: Vec<DoubtfulWrite>,
-    /// The internal id of a version whose copy may have got a legal hold from replication, although its delivery is not recorded.
+    /// The internal id of a version on whose remote copy replication may have set a legal hold, before recording the version as
+    /// delivered. A retry thus knows that it may lift that hold.
     pub held: Option<Ballot>,
 }
 
-/// A destination's current version.
+/// The current version of a key at a replication destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyTop {
-    /// The internal id of the local version that this corresponds to. That version and older ones are never sent on top of it.
+    /// The internal id of the local version that the destination's current version corresponds to. Only newer local versions may
+    /// be sent after it.
     pub through: Ballot,
     /// The version id at the destination, or `None` if the destination is unversioned.
     pub version_id: Option<String>,
@@ -52,7 +55,7 @@ pub struct DoubtfulWrite {
 }
 
 impl CopyCursor {
-    /// The cursor of a key for one destination.
+    /// Reads from a key's state how far the key has been replicated to `destination`.
     #[must_use]
     pub fn of(state: &KeyState, destination: u64) -> Self {
         let found = all(state)
@@ -64,7 +67,8 @@ impl CopyCursor {
         })
     }
 
-    /// Encodes this cursor together with the key's other cursors. Drops those of destinations that no rule names any more.
+    /// Encodes this cursor together with the key's cursors for other destinations. Drops the cursors of destinations that no
+    /// replication rule names any more.
     pub(super) fn encode_with_others(&self, state: &KeyState, bucket: &Bucket) -> Vec<u8> {
         let rules = bucket.settings.replication.iter().flat_map(|it| &it.rules);
         let named: Vec<u64> = rules.map(|it| destination_id(&it.destination)).collect();

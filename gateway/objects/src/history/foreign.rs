@@ -1,4 +1,4 @@
-//! A version as another store describes it, and whether a body matches that description. Pure.
+//! Describes a version that comes from another store, and checks a received body against that description. No IO.
 
 use super::{LabelStamps, ReplicaAcl};
 use crate::limits::OBJECT_BYTES_MAX;
@@ -31,7 +31,7 @@ pub struct ForeignVersion {
     pub modified_ms: u64,
     /// The internal id of the version that must still be the key's newest. If `None`, the key must have no versions.
     pub after: Option<Ballot>,
-    /// Further details, if the sender is a Ringfort that merges the histories of both sites.
+    /// Extra details, present if the sender is another Ringfort cluster that merges the version histories of both sites.
     pub merge: Option<Box<Merge>>,
 }
 
@@ -58,15 +58,15 @@ pub struct Insertion {
     pub below: Option<Ballot>,
     /// The internal id of the next newer version.
     pub above: Ballot,
-    /// The internal id of the key's last inserted version, as the sender saw it. It must still match, so that a delayed request
-    /// changes nothing.
+    /// The internal id of the version that was most recently inserted into this key's history, when the sender read the key. If
+    /// there has been another insertion since, this one is refused, so a delayed request changes nothing.
     pub after: Option<Ballot>,
 }
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-merge", types: [Merge]);
 
-/// Everything about an object except its bytes.
+/// The metadata of an object that comes from another store.
 #[derive(Clone, Default)]
 pub struct ForeignObject {
     /// The size in bytes.
@@ -101,7 +101,7 @@ pub enum AppendError<E> {
     /// The body could not be read.
     #[error("{0}")]
     Source(E),
-    /// The body is not what was described.
+    /// The body does not match the size, ETag or checksum that the other store announced.
     #[error("{0}")]
     Mismatch(String),
     /// The version can never be stored, so a retry is pointless.
@@ -110,7 +110,7 @@ pub enum AppendError<E> {
     /// The key's history has changed. The caller should read it again.
     #[error("the key has another newest version by now, or has this version already")]
     Outdated,
-    /// The cluster failed or refused.
+    /// This cluster failed to store the version, or refused it.
     #[error("{}", .0.describe())]
     Store(OperationError),
 }

@@ -1,4 +1,4 @@
-//! Changes the history of a key in a bucket that is closed to clients for an import.
+//! Lets an import change a key's version history. The bucket is closed to clients while the import runs.
 
 use super::append::{Append, OUTDATED};
 use super::transfer::{Transfer, buffer};
@@ -23,9 +23,9 @@ use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 
-/// A body up to this size is read into memory before it is stored, so garbage collection cannot take its chunks while a slow
-/// source is still sending. If the body is larger or memory is short, a hidden upload protects the chunks instead, at the cost of
-/// a second proposal.
+/// The largest imported body that is read into memory before it is stored. Buffering ensures that garbage collection cannot
+/// delete the body's chunks while a slow source is still sending. If the body is larger or memory is short, an internal upload
+/// protects the chunks instead, which costs a second consensus write.
 pub(crate) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.
@@ -59,7 +59,7 @@ impl Objects {
 }
 
 impl HistoryHandle<'_> {
-    /// Appends a delete marker, and returns its position. Safe to repeat.
+    /// Appends a delete marker, and returns its internal version id. Safe to repeat.
     pub async fn append_marker<E>(
         &self,
         version: &ForeignVersion,
@@ -73,7 +73,8 @@ impl HistoryHandle<'_> {
         self.commit(append, PendingChunks::default()).await
     }
 
-    /// Appends an object once all its `parts` are stored and verified, and returns its position. Safe to repeat and to cancel.
+    /// Appends an object once all its `parts` are stored and verified, and returns its internal version id. Safe to repeat and to
+    /// cancel.
     pub async fn append_object<E: Send + 'static>(
         &self,
         version: &ForeignVersion,
@@ -126,7 +127,8 @@ impl HistoryHandle<'_> {
         .await
     }
 
-    /// Appends a copy of this key's version `of`, without its lock. Returns the position of the copy.
+    /// Copies the existing version `of`, without its object lock, and appends the copy to the same key. Returns the copy's
+    /// internal version id.
     #[boxed]
     pub async fn append_copy(
         &self,
@@ -144,7 +146,8 @@ impl HistoryHandle<'_> {
         self.commit(append, chunks).await
     }
 
-    /// The object at a position; `None` if it is gone or a delete marker.
+    /// Returns the metadata of the version with the internal id `position`, or `None` if that version is gone or is a delete
+    /// marker.
     pub async fn head(&self, position: Ballot) -> Result<Option<Box<ObjectHead>>, OperationError> {
         let read = self
             .0
@@ -153,7 +156,7 @@ impl HistoryHandle<'_> {
         Ok(read.await?.and_then(|state| state.head))
     }
 
-    /// Removes a version, unless it is gone. Governance retention does not prevent that.
+    /// Removes the version with the internal id `position`, if it still exists. Bypasses governance retention.
     #[boxed]
     pub async fn remove(&self, position: Ballot) -> Result<(), OperationError> {
         let handle = self.0;
@@ -187,7 +190,8 @@ impl HistoryHandle<'_> {
         Ok(())
     }
 
-    /// Changes the tags, ACL or lock of an object, unless it is gone. A lock needs a bucket with object lock.
+    /// Changes the tags, ACL or lock of the version with the internal id `position`, if it still exists. Setting a lock requires
+    /// a bucket with object lock enabled.
     pub async fn relabel(
         &self,
         position: Ballot,

@@ -1,8 +1,9 @@
-//! Inserts a replicated version that arrives late below the newer versions, so that it never becomes the current one
-//! (docs/internals/design/replication.md).
+//! Inserts a replicated version into the middle of a key's history. This is for a version that arrives after newer ones, and must
+//! never become current (docs/internals/design/replication.md).
 //!
-//! The key's newest version stays the same throughout. A first proposal reserves an id. A second one writes the version's row and
-//! makes it visible. If the second is never committed, the key's next reservation removes the row.
+//! The key's newest version stays the same throughout. Inserting takes two consensus writes. The first reserves an internal
+//! version id. The second stores the version under that id, and makes it visible. If the second is never committed, the next
+//! reservation on the key removes whatever it stored.
 
 use super::append::{Append, OUTDATED};
 use super::{AppendError, Insertion};
@@ -81,8 +82,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the insertion can still go ahead: there has been no other since the sender read the key, and a newer version still
-/// exists.
+/// Whether a version can still be inserted at `place`. That requires that no other version was inserted since the sender read the
+/// key, and that a version newer than `id` still exists.
 fn is_open(state: &KeyState, place: Insertion, id: Ballot) -> bool {
     state.merges().inserted == place.after && state.versions().counts_row(id)
 }
@@ -99,8 +100,9 @@ impl Mutation for Insert<'_> {
         round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
-        // Refuse an id whose alias row is still being deleted. That deletion may have a higher ballot than this proposal, and
-        // would then erase the new alias.
+        // An alias is a stored row that maps the sender's version id to ours. Refuse the version while an old alias for the same
+        // id is still being deleted. That deletion may be ordered after this write (by a higher ballot), and would then erase the
+        // new alias.
         let alias = self.replica.original_id().map(Alias::row_for);
         let is_free = match alias {
             Some(row) => state.removed_aliases().iter().all(|it| it.row != row),

@@ -1,4 +1,4 @@
-//! Reads whole histories, with the ids that clients see.
+//! Lists keys together with all their versions, including the version ids that clients see.
 
 use super::HistoryHandle;
 use crate::Objects;
@@ -26,9 +26,10 @@ pub struct HistoryEntry {
     pub modified_ms: u64,
     /// Whether `id` comes from another store.
     pub has_original_id: bool,
-    /// `None` for a delete marker.
+    /// The object's summary, or `None` if the version is a delete marker.
     pub object: Option<ObjectSummary>,
-    /// The bucket generations in which the version was written and replaced. They decide which snapshots hold it.
+    /// When the version was written and replaced, measured by the bucket's generation counter. This determines which snapshots
+    /// contain the version.
     pub stamp: Stamp,
 }
 
@@ -37,7 +38,7 @@ pub struct HistoryEntry {
 pub struct KeyHistory {
     /// The key.
     pub key: ObjectKey,
-    /// The visible versions, oldest first. Empty only if the key has hidden versions.
+    /// The visible versions, oldest first. If there are none, `hidden` has at least one entry.
     pub versions: Vec<HistoryEntry>,
     /// Deleted versions that snapshots still show. They are listed only with [`Bucket::with_hidden`].
     pub hidden: Vec<HistoryEntry>,
@@ -54,7 +55,7 @@ impl KeyHistory {
     }
 }
 
-/// Consecutive keys of a bucket.
+/// One page of a bucket's keys, each with all its versions.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryPage {
     /// The keys, in byte order. Empty only at the end of the listing.
@@ -97,7 +98,8 @@ impl Objects {
         })
     }
 
-    /// Adds the versions of `key` that are older than `position` to `keys`, until that key has `limit` versions.
+    /// Lists the versions of `key` that are older than the internal id `position`, and adds them to the key's entry in `keys`.
+    /// Stops once the entry has `limit` versions.
     async fn add_older(
         &self,
         bucket: &Bucket,
@@ -165,7 +167,8 @@ impl HistoryHandle<'_> {
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let handle = self.0;
         let mut keys = Vec::new();
-        // A key with a NUL cannot exist. Do not look it up, because the rows of other keys' older versions have such names.
+        // No object key contains a NUL. Do not look such a key up: older versions are stored under internal names that contain a
+        // NUL, so the lookup could find another key's version.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);
             handle

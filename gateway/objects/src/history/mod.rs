@@ -1,7 +1,7 @@
 //! Reads and changes a key's version history, so that it can be made equal to another store's (docs/internals/design/import.md).
 //!
-//! An import adds versions only at the newest end. An importer never reloads a bucket that has changed, so raising the bucket's
-//! generation stops all importers that are already running.
+//! An import adds versions only at the newest end. An importer fails if its bucket has changed, instead of reloading it. So all
+//! running importers can be stopped by raising the bucket's generation, the counter that marks changes of its settings.
 
 mod acl;
 mod append;

@@ -2,20 +2,22 @@
 //!
 //! Only dates can tell, and a site's clock may be wrong. So the sender measures how far the clocks differ now.
 
-/// Clocks that differ by less than this count as equal, so that both sites compare the same numbers.
+/// The smallest clock difference between two sites that is corrected for. A smaller one counts as zero, so that both sites
+/// compare the same dates.
 const SKEW_MS_MIN: u64 = 1_000;
-/// A date further in the future than this must come from a wrong clock that has since been corrected.
+/// How far in the future a change may plausibly be dated. A later date must come from a wrong clock that has since been
+/// corrected.
 const AHEAD_MS_MAX: u64 = 5_000;
 
 /// A change and its date.
 #[derive(Clone, Copy, Debug)]
 pub struct Dated<'a> {
-    /// In milliseconds since 1970.
+    /// The time of the change, in milliseconds since 1970.
     pub at_ms: u64,
     /// The tie-breaker for equal dates.
     pub name: &'a [u8],
-    /// Whether the date comes from the clock of the site that has the change. If not, that site's clock skew does not apply to
-    /// it.
+    /// Whether the site that holds this change also dated it, by its own clock. If the date came from elsewhere, it is not
+    /// corrected for that site's clock skew.
     pub is_own: bool,
 }
 
@@ -56,8 +58,9 @@ impl Clocks {
         if held.is_own && !is_two_way {
             return is_after(corrected_ms) || is_after(sent.at_ms) || is_misdated(corrected_ms);
         }
-        // A date in the future normally loses. But while the clocks differ, the receiver's own write may have inherited such a
-        // date from the other site's version before it.
+        // A change that is dated in the future normally loses. Make an exception for the receiver's own write while the clocks
+        // differ. A write is not dated before the version that it follows, so it may have inherited its future date from a
+        // version of the other site.
         let trusts_clock = self.skew_ms == 0 || !held.is_own;
         if trusts_clock && is_misdated(held.at_ms) != is_misdated(corrected_ms) {
             return is_misdated(corrected_ms);
@@ -73,7 +76,8 @@ mod tests {
     const DAY: i64 = 86_400_000;
     const NOW: u64 = 1_000 * DAY.unsigned_abs();
 
-    /// Each site is given as `[age of its write, clock error at the write, clock error now]`.
+    /// Whether the receiver's write wins over the sender's. Each site is given as
+    /// `[age of its write, clock error at the write, clock error now]`.
     fn keeps(receiver: [i64; 3], sender: [i64; 3], is_two_way: bool) -> bool {
         let dated = |[age, error, _]: [i64; 3]| Dated {
             at_ms: NOW.saturating_add_signed(error - age),

@@ -45,22 +45,25 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// The largest number of units that a sender may cut a body into.
+/// The most units that a replication sender may divide a body into. A large body is sent in several requests, each with a run of
+/// consecutive units.
 pub const UNITS_MAX: u16 = 65_000;
-/// A body up to this size never comes in pieces.
+/// The largest body that replication always sends in a single request.
 pub const WHOLE_BYTES: u64 = 1 << 20;
 
 const HEADER: u16 = 1;
 const FIRST_PIECE: u16 = 2;
-/// The number of units in a piece. In the header part, the number of units in the whole body.
+/// A count of units, the slices into which a replication sender divides a body. A part that holds data stores how many units it
+/// covers. The upload's header part stores the total for the body.
 const UNITS: Extension<u16> = Extension::new(ExtensionTag::optional(1));
 const KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
 const RENEW_EVERY_MS: u64 = 5_000;
 
-/// The progress of a body that is sent in pieces. This is a wire format between clusters.
+/// The progress of replicating a large body that is sent in several requests, one piece each. This is a wire format between
+/// clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PieceStatus {
-    /// The upload lacks these units.
+    /// The upload with this id still lacks these ranges of units (the numbered slices of the body).
     Missing(UploadId, Vec<Range<u16>>),
     /// All pieces have arrived and are being verified. The sender should ask again.
     Verifying,
@@ -68,7 +71,7 @@ pub enum PieceStatus {
     Verified,
 }
 
-/// The hidden upload that collects the pieces of one body.
+/// An internal multipart upload, invisible to clients, that collects a large replicated body as its pieces arrive.
 #[derive(Clone)]
 pub(super) struct PieceUpload {
     pub(super) id: UploadId,
@@ -110,10 +113,12 @@ impl PieceUpload {
 }
 
 impl ObjectHandle<'_> {
-    /// Begins or resumes the transfer of a body that the sender has cut into `units` units, and returns its progress.
+    /// Begins or resumes receiving a large replicated body in pieces, and returns the progress so far. `units` is the number of
+    /// slices into which the sender has divided the body.
     ///
     /// # Errors
-    /// Any error that the append itself would give. `BadDigest` if the pieces do not match the object; they are then discarded.
+    /// Any error that appending the object would give. `BadDigest` if the pieces do not match the object; they are then
+    /// discarded.
     #[boxed]
     pub async fn offer_pieces(
         &self,
@@ -151,7 +156,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Stores the piece with these units, which hold `size` bytes of the object. Safe to repeat and to cancel.
+    /// Stores one piece of a large replicated body. `units` says which of the body's numbered slices the piece covers, and `size`
+    /// is how many of the object's bytes they hold. Safe to repeat and to cancel.
     ///
     /// # Errors
     /// `NoSuchUpload` if the upload has ended.
@@ -197,7 +203,8 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    /// Appends the object if its pieces are here and verified, and returns its position.
+    /// Appends a replicated object whose body was sent ahead in pieces, and returns its internal version id. Returns `None`
+    /// unless all pieces are stored and verified.
     #[boxed]
     pub(super) async fn append_pieces(
         &self,
@@ -223,7 +230,7 @@ impl ObjectHandle<'_> {
         if upload.is_sealed_by_customer() {
             self.check_customer_keys_allowed()?;
         } else {
-            // Only the checksums of the object's own algorithm were verified.
+            // Keep only the first checksum, because verification used only its algorithm.
             checksums.truncate(1);
             let cipher = self.cipher_of(&upload).await?;
             let environment = self.coordinator().environment();
@@ -261,8 +268,8 @@ impl ObjectHandle<'_> {
         };
 
         let position = history.commit::<OperationError>(append, chunks).await?;
-        // Free unused pieces only if the stored version has our body. A concurrent request may have appended it with other pieces
-        // of this upload.
+        // Free the upload's unused chunks only if the committed version has exactly the body that we assembled. A concurrent
+        // request may have committed the version first, using chunks of this upload that we consider unused.
         let stored = history.head(position).await?;
         if stored.is_some_and(|it| it.body == body) {
             self.free_parts(upload.id, used);
@@ -270,8 +277,9 @@ impl ObjectHandle<'_> {
         Ok(Some(position))
     }
 
-    /// Derives the name of the hidden upload for this object. It hashes everything that verification checks and everything that
-    /// affects how chunks are stored, so pieces are reused only if all of that is equal.
+    /// Derives the name of the internal upload that collects this object's body. The name is a hash of everything that
+    /// verification checks, and everything that affects how chunks are stored. So a resumed transfer reuses earlier data only if
+    /// all of that is unchanged.
     fn upload_name(&self, version: &ForeignVersion, replica: &ReplicaObject) -> Ballot {
         let default = self.default_encryption();
         let content = (
@@ -282,7 +290,8 @@ impl ObjectHandle<'_> {
         );
         let storage = (&replica.body, &replica.storage_class, default);
         let digest = blake3::hash(&encode(&(version.id.as_str(), content, storage)));
-        // Other hidden uploads are named after version ids. Those contain no spaces, so the names cannot collide.
+        // Other internal uploads are named after version ids. A version id contains no space, so this name cannot collide with
+        // theirs.
         Alias::row_for(&format!("pieces {digest}"))
     }
 
@@ -365,7 +374,8 @@ impl ObjectHandle<'_> {
         Ok(PieceUpload { id, header })
     }
 
-    /// Records that exactly these chunks are verified. If a delayed piece replaces one of them, the upload is unverified again.
+    /// Records that exactly these chunks are verified. If a delayed request later replaces one of them, the upload no longer
+    /// counts as verified.
     pub(super) async fn mark_verified(
         &self,
         upload: &PieceUpload,
@@ -399,8 +409,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether a wrapped data key is one of SSE-C. No other kind may be accepted from a sender: it would name a KMS key of this
-/// cluster, which would then be used for a body that it does not belong to.
+/// Whether a wrapped data key is wrapped by a customer's key (SSE-C). A replication sender may supply only this kind. Any other
+/// kind would name a KMS key of this cluster, which would then be used for a body that it does not belong to.
 pub(super) fn is_customers(envelope: &[u8]) -> bool {
     Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
 }
@@ -432,7 +442,8 @@ fn digest_of(chunks: &[ChunkRef]) -> [u8; 16] {
     digest
 }
 
-/// Returns the chunks of the whole body, or `Err` with the missing units. A piece that begins inside another piece is ignored.
+/// Joins the received pieces of a body into one chunk list. The body consists of `units` numbered slices, and each piece covers a
+/// range of them. Returns `Err` with the ranges that are missing. A piece that begins inside another piece is ignored.
 fn join(parts: Vec<ListedPart>, units: u16) -> Result<Vec<ChunkRef>, Vec<Range<u16>>> {
     let mut chunks = Vec::new();
     let mut missing = Vec::new();
@@ -458,7 +469,9 @@ mod tests {
     use super::*;
     use ringfort_types::id::ChunkId;
 
-    /// Each piece has one chunk, whose length is the piece's first unit.
+    /// Calls `join` for a body of 8 units, with each piece given as `(first unit, end)`. Returns the first unit of each piece
+    /// that was used, or the missing ranges. To identify the pieces, each gets one chunk whose length is the number of its first
+    /// unit.
     fn joined(pieces: &[(u16, u16)]) -> Result<Vec<u32>, Vec<(u16, u16)>> {
         let parts = pieces.iter().map(|&(first, end)| {
             let chunk = ChunkRef {

@@ -1,4 +1,4 @@
-//! Stores the versions and labels that another Ringfort replicates into a bucket, while clients use that bucket
+//! Stores the versions, tags and locks that another Ringfort replicates into a bucket, while clients use that bucket
 //! (docs/internals/design/replication.md).
 //!
 //! Object locks apply to replication just as to clients. Nothing here removes or replaces a version, or weakens a retention.
@@ -31,23 +31,24 @@ use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
-/// The most that tags, checksums and a KMS key's name may add to a key's value.
+/// The limit on the combined size of a replicated object's tags, checksums and KMS key name, which are all stored in its
+/// metadata.
 const LABEL_BYTES_MAX: usize = 16 << 10;
 
 type Part = Result<ForeignPart<OperationError>, OperationError>;
 
 impl ObjectHandle<'_> {
-    /// Appends a replica of a delete marker, and returns its position.
+    /// Appends a delete marker replicated from another cluster, and returns its internal version id.
     ///
     /// # Errors
-    /// `PreconditionFailed` if the history is not what the sender has read.
+    /// `PreconditionFailed` if the key's history has changed since the sender read it.
     #[boxed]
     pub async fn receive_marker(&self, version: &ForeignVersion) -> Result<Ballot, OperationError> {
         self.check_null_is_free(version).await?;
         Ok(HistoryHandle(*self).append_marker(version).await?)
     }
 
-    /// Appends a replica of an object, with its lock, and returns its position.
+    /// Appends an object replicated from another cluster, including its object lock, and returns its internal version id.
     ///
     /// # Errors
     /// As [`Self::receive_marker`]; `BadDigest` if the bytes are not those described.
@@ -82,13 +83,15 @@ impl ObjectHandle<'_> {
         tokio::select! {
             biased;
             appended = appending.boxed() => Ok(appended?),
-            // This cancels the append, which is safe: it cannot start its commit before it has all bytes.
+            // Reading the body has failed. Returning here cancels the append, which is safe because the append cannot start its
+            // commit before it has all bytes.
             failed = splitting => failed,
         }
     }
 
-    /// Applies the sender's tags and lock to a version, but only if its labels are still at `revision`, so that a delayed request
-    /// changes nothing. Returns the revision that was found, or `None` if the version is gone.
+    /// Applies the sender's tags and lock to a version. Each version counts such updates, and this one is applied only if the
+    /// count still equals `revision`, so a delayed request changes nothing. Returns the revision that was found, or `None` if the
+    /// version is gone.
     ///
     /// # Errors
     /// `InvalidRequest` for a lock in a bucket without object lock.
@@ -122,7 +125,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Merges another site's labels into a version's. Safe to repeat and to delay. Returns whether the version exists.
+    /// Merges the tags and lock that another site has sent into those of the local version. A repeated or delayed call does no
+    /// harm. Returns whether the version exists.
     ///
     /// # Errors
     /// As [`Self::receive_labels`].
@@ -145,7 +149,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Whether an enabled rule replicates this key to another store. That store may also be replicating the key to this one.
+    /// Whether an enabled rule replicates this key to another store. That store may also be replicating the key back to this
+    /// cluster.
     #[must_use]
     pub fn is_replicated(&self) -> bool {
         let mut rules = self
@@ -201,8 +206,8 @@ impl ObjectHandle<'_> {
 
     /// Refuses a replicated null version if the key already has one, because it would replace that one regardless of its lock.
     ///
-    /// No null version can appear after this check: versioning is enabled, and the append fails if the newest version changes.
-    /// Insertions do their own check.
+    /// No null version can appear after this check: versioning is enabled, and the append fails if the newest version changes. A
+    /// version that is inserted below newer ones is checked by `Insert` instead.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
         let is_inserted = version
             .merge
@@ -278,10 +283,11 @@ impl ObjectHandle<'_> {
         Ok(extensions)
     }
 
-    /// Applies the bucket's default retention to a lock that has no active retention. The period starts no earlier than now,
-    /// because counting from an old version's date would end it early.
+    /// Adds the bucket's default retention to a replicated object's lock, unless the lock has an active retention. The period
+    /// starts now, or at the version's date if that is later. Counting from an old date would make the retention end early.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        // If the bucket's lock settings come from the leading site, that site has already applied the default retention.
+        // If the bucket's lock settings come from the leader of our failover pair, that site has already applied the default
+        // retention.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
         if let Some(default) = self.bucket.lock.and_then(|it| it.default)
             && !is_applied
@@ -380,7 +386,8 @@ impl ObjectHandle<'_> {
         Ok((place, chunks))
     }
 
-    /// Stores sealed chunks that hold `size` bytes, in the storage class that the labels name.
+    /// Stores chunks that another cluster sends already encrypted, and that hold `size` bytes of the object. `extensions` gives
+    /// their storage class.
     pub(super) async fn import_chunks(
         &self,
         owner: BodyOwner,
@@ -406,8 +413,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Splits `source` into parts of the given sizes, and sends them to `parts`. If the receiver stops early, this returns `Ok` and
-/// leaves the error to the receiver.
+/// Splits `source` into parts of the given sizes, and sends them to `parts`. If the channel's consumer stops early, this returns
+/// `Ok`, because the consumer reports its own error.
 async fn split(
     source: &mut impl BodySource,
     sizes: Vec<u64>,

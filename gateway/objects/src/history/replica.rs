@@ -1,5 +1,5 @@
-//! Versions as they travel between two Ringforts, and what an object records about its replication
-//! (docs/internals/design/replication.md). Pure.
+//! The format in which versions are replicated between Ringfort clusters, and the replication state that is stored with each
+//! object (docs/internals/design/replication.md). No IO.
 
 use super::LabelStamps;
 use ringfort_ring::register::lock::{Lock, Mode, Retention};
@@ -65,13 +65,14 @@ pub struct ReplicaLabels {
     pub retention: Option<Retention>,
     /// The object's legal hold.
     pub legal_hold: Option<bool>,
-    /// The version vectors of the tags and the hold. They are encoded separately, and sent only to a Ringfort that merges labels.
+    /// The version vectors of the tags and the legal hold. They are encoded separately, and sent only to a Ringfort that merges
+    /// labels.
     #[serde(skip)]
     pub stamps: LabelStamps,
 }
 
 impl ReplicaLabels {
-    /// Reads the labels from an object's extensions.
+    /// Reads the tags and the lock from an object's extensions.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         let Lock {
@@ -86,8 +87,8 @@ impl ReplicaLabels {
         }
     }
 
-    /// Returns a digest of the labels and their stamps. Its lowest bit says whether the legal hold is on. Digests are stored, so
-    /// the computation must not change.
+    /// Returns a digest of the tags, the lock and their version vectors. Its lowest bit says whether the legal hold is on.
+    /// Digests are stored, so the computation must not change.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let mut bytes = encode(self);
@@ -97,21 +98,23 @@ impl ReplicaLabels {
         (short_digest(&bytes) << 1) | u64::from(self.legal_hold == Some(true))
     }
 
-    /// Returns a placeholder digest for a destination that may have either these labels or those with the digest `known`. It
-    /// matches no real digest, and only records whether either has a legal hold.
+    /// Returns the digest to record when it is unknown which labels (tags and lock) a destination has: these, or those with the
+    /// digest `known`. The result is a placeholder that matches no real digest. It keeps only the lowest bit, which says whether
+    /// either set has a legal hold.
     #[must_use]
     pub fn digest_in_doubt(&self, known: u64) -> u64 {
         (known | self.digest()) & 1
     }
 
-    /// Whether labels with this digest may include a legal hold, so that replication may have set one at the destination.
+    /// Whether a digest of replicated labels has its legal-hold bit set. If so, replication may have put a legal hold on the
+    /// object at the destination.
     #[must_use]
     pub const fn has_hold(digest: u64) -> bool {
         digest & 1 == 1
     }
 
-    /// Adapts these labels to a copy whose current lock is `held`. The copy keeps its legal hold unless `may_release` says that
-    /// replication set it.
+    /// Returns these labels, adjusted so that they do not lift a legal hold at the destination. `held` is the destination's
+    /// current lock. Set `may_release` if replication placed that hold itself, and so may lift it.
     #[must_use]
     pub fn keeping_hold(&self, held: Lock, may_release: bool) -> Self {
         let is_kept = held.legal_hold == Some(true) && !may_release;
@@ -121,8 +124,9 @@ impl ReplicaLabels {
         }
     }
 
-    /// Merges these labels into a copy's lock `held`. The result has the later date, and the stricter mode among the active
-    /// retentions. Replication never weakens a retention, not even one in governance mode.
+    /// Returns the lock that a replicated object gets when these labels are applied to its current lock, `held`. The result has
+    /// the later retain-until date, and the stricter mode among the active retentions. Replication never weakens a retention, not
+    /// even one in governance mode.
     #[must_use]
     pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
         let both = [self.retention, held.retention].into_iter().flatten();
@@ -139,7 +143,8 @@ impl ReplicaLabels {
         }
     }
 
-    /// Applies these received labels to an object, and updates its replication state so that they are not replicated onwards.
+    /// Applies these received tags and lock to an object. Also updates the object's replication state, so that the change is not
+    /// replicated onwards.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64) {
         let before = Self::of(extensions).digest();
         labels::set_tags(extensions, &self.tags);
@@ -148,8 +153,8 @@ impl ReplicaLabels {
         let mut state = ReplicationState::of(extensions);
         let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
         for digest in delivered.chain([&mut state.received]).flatten() {
-            // Leave the digest stale if an unsent local change has survived, such as a lock that the sender lacks. That change
-            // must still be sent.
+            // Each digest records which labels another store has, and updating it means that there is nothing to send there. So
+            // do not update it if the merged labels contain an unsent local change, such as a lock that the sender lacks.
             if *digest == before || encode(&after) == encode(self) {
                 *digest = after.digest();
             }
@@ -170,29 +175,31 @@ pub fn short_digest(bytes: &[u8]) -> u64 {
 /// The replication state that is stored with an object. Changing it produces no event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationState {
-    /// The digest of the labels that were last received. Set only if the object was replicated from another store.
+    /// The digest of the tags and lock that were last received. Set only if the object was replicated from another store.
     pub received: Option<u64>,
-    /// How many times other stores have sent labels for the object.
+    /// How many times other stores have sent new tags or a new lock for the object.
     pub revision: u64,
     /// The state of each destination to which delivery has been tried.
     pub deliveries: Vec<ReplicaDelivery>,
 }
 
-/// The state of an object's copy at one destination.
+/// The progress of replicating an object to one destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaDelivery {
     /// Identifies the destination.
     pub destination: u64,
-    /// The digest of the copy's labels, or `None` until the destination has the object.
+    /// A digest of the tags and lock that the destination has, or `None` until the destination has the object.
     pub labels: Option<u64>,
-    /// The copy's version id, unless the destination is unversioned. If the destination is a Ringfort that merges histories, this
-    /// instead identifies the bucket that got the copy (see [`incarnation`](super::incarnation)).
+    /// The object's version id at the destination, or `None` if the destination is unversioned. If the destination is a Ringfort
+    /// cluster that merges version histories, this field holds the id of the receiving bucket instead (see
+    /// [`incarnation`](super::incarnation)).
     pub version_id: Option<String>,
-    /// The copy's ETag, unless the destination is a Ringfort.
+    /// The object's ETag at the destination. Empty if the destination is a Ringfort cluster.
     pub etag: String,
     /// Whether the last try has failed.
     pub has_failed: bool,
-    /// Whether the version is skipped, because a newer one reached the destination before a rule selected this one.
+    /// Whether this version is not sent. That happens if the destination already had a newer version by the time a replication
+    /// rule selected this one.
     pub is_skipped: bool,
 }
 
@@ -215,7 +222,7 @@ impl ReplicationState {
             .is_some_and(|it| it.labels.is_some())
     }
 
-    /// Returns the state of the copy at one destination, if delivery has been tried.
+    /// Returns the progress of replicating the object to `destination`, or `None` if that has not been tried.
     #[must_use]
     pub fn delivery(&self, destination: u64) -> Option<&ReplicaDelivery> {
         self.deliveries

@@ -1,4 +1,4 @@
-//! Which versions a bucket's replication rules select, and whether they have arrived.
+//! Decides which versions a bucket's replication rules apply to, and whether those versions have reached their destinations.
 
 use super::{ReplicaLabels, ReplicationState, short_digest};
 use crate::object_encryption;
@@ -10,8 +10,8 @@ use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::merge::SiteId;
 
-/// Returns the id by which replication senders recognise this bucket. The id changes if the bucket is recreated or paired again,
-/// or the cluster is recovered.
+/// Returns the id by which replication senders recognise this bucket. The id changes if the bucket is recreated or newly paired
+/// with another site, or the cluster is recovered.
 #[must_use]
 pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     let layout = catalog.coordinator().layout();
@@ -44,9 +44,10 @@ pub struct Candidate<'a> {
     pub key: &'a str,
     /// The internal version id.
     pub position: Ballot,
-    /// `None` for a delete marker.
+    /// The object's metadata, or `None` if the version is a delete marker.
     pub head: Option<&'a ObjectHead>,
-    /// Whether the version is known from an event. It then counts as written after the rule was set, whatever the clocks say.
+    /// Whether replication learned of the version from a change event. Such a version counts as written after the replication
+    /// rule was set, whatever its timestamp says.
     pub is_new: bool,
 }
 
@@ -67,8 +68,9 @@ impl Candidate<'_> {
             }
             Some(_) => true,
         };
-        // Judge a replicated version by its date too. If it was inserted late, its internal id carries the time of its older
-        // neighbour.
+        // A rule skips versions from before `floor_ms`, which is normally judged by the time in the internal id. But a version
+        // that was replicated here and inserted below newer ones has the time of its older neighbour in its id. So check its date
+        // too.
         let is_recent_replica = |head: &ObjectHead| {
             head.modified_ms >= rule.floor_ms()
                 && ReplicationState::of(&head.extensions).received.is_some()
@@ -122,7 +124,7 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
     worst_first.find(|it| statuses.contains(it))
 }
 
-/// Whether a destination still waits for this object. As on S3, lifecycle rules then leave it alone.
+/// Whether this object has yet to be replicated to some destination. As on S3, lifecycle rules leave such an object alone.
 #[must_use]
 pub fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
     matches!(

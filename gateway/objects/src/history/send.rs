@@ -1,4 +1,4 @@
-//! Reads a version for replication, and records what became of it.
+//! Reads a version in order to replicate it, and records the outcome of sending it.
 
 use super::pieces::is_customers;
 use super::{CopyCursor, ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
@@ -12,8 +12,8 @@ use ringfort_wire::task::boxed;
 use std::ops::Range;
 
 impl ObjectHandle<'_> {
-    /// Returns the metadata to send for a version, which must have been found with `wants_body` set. Also unlocks the version for
-    /// reading, unless it uses SSE-C.
+    /// Returns the metadata to send for a version, which must have been found with `wants_body` set. Also unwraps the data key so
+    /// that the body can be read, unless the version uses SSE-C.
     #[boxed]
     pub async fn describe_replica(
         &self,
@@ -61,8 +61,8 @@ impl ObjectHandle<'_> {
         Ok(sizes.map(u64::from).collect())
     }
 
-    /// Exports the chunks with the indexes `wanted` of a [`ReplicaBody::Sealed`], ignoring indexes past its end. Returns the
-    /// length of the stream in bytes, and the stream.
+    /// Streams encrypted chunks of an SSE-C body ([`ReplicaBody::Sealed`]) for replication. `wanted` selects the chunks by index,
+    /// and indexes past the end are ignored. Returns the length of the stream in bytes, and the stream.
     #[boxed]
     pub async fn read_sealed_chunks(
         &self,
@@ -87,7 +87,8 @@ impl ObjectHandle<'_> {
         Ok((length, self.watched(&version.head, stored)))
     }
 
-    /// Updates the replication state of the object at `position`, if it still exists. The same proposal stores `cursor`.
+    /// Applies `change` to the replication state of the version with the internal id `position`, if that version still exists. If
+    /// `cursor` (the key's replication progress) is given, it is stored in the same atomic write.
     pub async fn record_replication(
         &self,
         position: Option<Ballot>,
@@ -116,7 +117,8 @@ impl ObjectHandle<'_> {
                 return Ok(());
             }
             state.store(&mut head.extensions);
-            // Only the object's lock could refuse this change, and the lock is untouched. So the result can be ignored.
+            // `amend` refuses only changes that the object lock forbids. The lock is untouched here, so the result can be
+            // ignored.
             edit.amend(position, *head).map(drop)
         });
         edited.await.map(drop)

@@ -16,25 +16,27 @@ use serde::{Deserialize, Serialize};
 
 const TAG_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::TAG_STAMP);
 const HOLD_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::HOLD_STAMP);
-/// Digests of the tags that the object has had since all destinations were last up to date.
+/// Digests of the object's earlier tag sets, going back to when all replication destinations were last up to date. If a
+/// destination has one of these sets, its tags are merely outdated and were not changed there.
 const EARLIER_TAGS: Extension<Vec<u64>> = Extension::new(ExtensionTag::EARLIER_TAGS);
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_STAMP, HOLD_STAMP, EARLIER_TAGS]);
 
-/// The most sites that a replicated version or a stamp records. A full stamp drops the site whose last change is oldest. That
-/// site's changes then look concurrent.
+/// The most sites that a replicated version's origin or a version vector (`Stamp`) can list. A full vector drops the site whose
+/// last change is oldest. That site's changes then look concurrent.
 pub const SITES_MAX: usize = 8;
 const EARLIER_MAX: usize = 16;
 
 /// A version vector that records which changes a label (tags, legal hold or ACL) has seen. It is empty until the first change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The number of each site's last change, highest first.
+    /// For each site, the sequence number of its latest known change. Sorted with the highest number first.
     seen: Vec<(u64, SiteId)>,
-    /// The date of the change that has set the label.
+    /// The time of the change that set the current value, in milliseconds since 1970.
     at_ms: u64,
-    /// The change that set the label's current value. After a merge, `seen` also contains the changes that lost.
+    /// The change that set the label's current value. This cannot be derived from `seen`, which also lists changes that lost a
+    /// conflict.
     set_by: Option<(u64, SiteId)>,
 }
 
@@ -66,12 +68,12 @@ impl Stamp {
         other.seen.iter().all(|it| self.contains(*it))
     }
 
-    /// Whether this stamp has seen the change that set the current value of `other`.
+    /// Whether this version vector includes the change that set the current value of `other`.
     fn has_seen_value(&self, other: &Self) -> bool {
         other.set_by.is_some_and(|it| self.contains(it))
     }
 
-    /// Returns a sort key that orders stamps in the same way at every site.
+    /// Returns a sort key that orders version vectors in the same way at every site.
     const fn rank(&self) -> (u64, Option<(u64, SiteId)>) {
         (self.at_ms, self.set_by)
     }
@@ -89,7 +91,7 @@ impl Stamp {
     }
 }
 
-/// The stamps of a version's labels. A retention needs none, because it only grows.
+/// The version vectors of an object's tags and legal hold. The retention needs none, because merging only ever extends it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelStamps {
     tags: Stamp,
@@ -114,23 +116,25 @@ impl LabelStamps {
     }
 }
 
-/// A version's labels as another site sends them for merging. This is a wire format between clusters.
+/// A version's tags and lock, as another site sends them for merging. This is a wire format between clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LabelMerge {
-    /// The labels.
+    /// The sender's tags and lock.
     pub labels: ReplicaLabels,
     /// The version vectors of the labels.
     pub stamps: LabelStamps,
     /// How far the receiver's clock is ahead of the sender's.
     pub skew_ms: i64,
-    /// Whether the sender may release a legal hold that has no stamp, because the sender may have set it.
+    /// Whether the sender may lift a legal hold that has no version vector at the receiver. This is true if the sender may have
+    /// placed that hold itself.
     pub may_release: bool,
-    /// Whether the receiver's version came from the sender, so that these labels need not go back.
+    /// Whether the receiver originally got this version from the sender. If so, the receiver need not replicate these labels
+    /// back.
     pub is_from_source: bool,
 }
 
 impl LabelMerge {
-    /// Merges these labels into an object's extensions, and returns whether anything changed.
+    /// Merges the received tags and lock into an object's extensions, and returns whether anything changed.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64, is_two_way: bool) -> bool {
         let before = ReplicaLabels::of(extensions);
         let held = extensions.clone();
@@ -157,7 +161,8 @@ impl LabelMerge {
         note_earlier_tags(&held, extensions);
 
         let mut state = ReplicationState::of(extensions);
-        // Mark the result as received only if it contains no local change. A change that the sender lacks must still be sent.
+        // Labels that match `state.received` are not replicated back. So update that digest only if the merged labels contain no
+        // local change, because the sender still needs any such change.
         let had_nothing_to_send = state.received == Some(before.digest());
         let is_as_sent = after.stamps == self.stamps
             && (had_nothing_to_send || encode(&after) == encode(&self.labels));
@@ -183,8 +188,8 @@ impl LabelMerge {
         };
 
         let seen = match (ours.has_seen(theirs), theirs.has_seen(ours)) {
-            // The stamps look concurrent, but perhaps only because of a change that lost an earlier merge. So compare just the
-            // changes that set the current values.
+            // Neither version vector includes the other, but perhaps only because one lists a change that lost an earlier merge.
+            // So compare just the changes that set the current values.
             (false, false) => (ours.has_seen_value(theirs), theirs.has_seen_value(ours)),
             seen => seen,
         };
@@ -192,8 +197,9 @@ impl LabelMerge {
             (false, true) => true,
             (true, false) => false,
             (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
-            // The stamps are equal. If they are empty, an older release without stamps changed the tags, so take them. Otherwise
-            // the sites may have picked different winners, so break the tie in a way that both agree on.
+            // The version vectors are equal. If they are empty, the tags were changed by an older Ringfort release that keeps no
+            // vectors, so take the sender's tags. Otherwise the sites may have resolved the same conflict differently, so break
+            // the tie in a way that both agree on.
             (true, true) => {
                 ours.seen.is_empty() || (theirs.rank(), &names[1]) > (ours.rank(), &names[0])
             }
@@ -206,16 +212,17 @@ impl LabelMerge {
         if ours.seen.is_empty() {
             return held.legal_hold != Some(true) || self.may_release;
         }
-        // A hold that is on wins, because `Some(true)` sorts last.
+        // If the changes are concurrent, an active legal hold wins, because `Some(true)` is the greatest value.
         let is_stronger = (self.labels.legal_hold, theirs.rank()) > (held.legal_hold, ours.rank());
         theirs.follows(ours) || (!ours.follows(theirs) && is_stronger)
     }
 }
 
-/// Who has set the tags of an object's copy in a store that keeps no stamps.
+/// Who last set the tags of a replicated object at its destination. This is needed for third-party stores, which keep no version
+/// vectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TagsThere {
-    /// Replication set the copy's tags, as far as we can tell.
+    /// Replication set the tags at the destination, as far as we can tell.
     Ours,
     /// A client of the other store changed the tags, and ours are unchanged.
     Theirs,
@@ -224,7 +231,8 @@ pub enum TagsThere {
 }
 
 impl TagsThere {
-    /// Decides who set the copy's tags, `there`, which must be sorted.
+    /// Decides who set the tags that the destination has (`there`, which must be sorted), by comparing them with the local
+    /// object's current and earlier tags.
     #[must_use]
     pub fn of(extensions: &Extensions, there: &Tags) -> Self {
         let earlier = earlier_tags(extensions);
@@ -250,8 +258,9 @@ fn tags_digest(tags: &Tags) -> u64 {
     short_digest(&encode(tags))
 }
 
-/// Remembers a digest of an object's previous tags, so that [`TagsThere`] can tell replicated tags from those of a remote client.
-/// This matters only for third-party stores, whose deliveries are the ones with an ETag.
+/// Remembers a digest of an object's previous tags. [`TagsThere`] uses it to tell whether a destination's tags came from us or
+/// from one of its own clients. This matters only for third-party destinations, which are recognised by the ETag in their
+/// delivery state.
 fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
     let labels = ReplicaLabels::of(before);
     let mut earlier = earlier_tags(before);
@@ -260,8 +269,8 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
-    // Changes made below feature level 4 recorded no earlier tags. If such a change is still unsent, the copy's tags remain
-    // unknown until it has caught up.
+    // Below feature level 4, changes did not record the previous tags. If such a change is still unsent, we do not know which
+    // tags the destination has. So record nothing until the destination has caught up.
     let mut sent = plain.clone().filter_map(|it| it.labels);
     if earlier.is_empty() && sent.any(|it| it != labels.digest()) {
         return;
@@ -278,8 +287,8 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
 }
 
 impl ObjectHandle<'_> {
-    /// Records a client's change of labels in their version vectors. Setting the same value again counts too, because it must win
-    /// over an older change at another site.
+    /// Records a client's change of tags, legal hold or ACL in the corresponding version vector. Setting the same value again
+    /// counts too, because it must win over an older change at another site.
     pub(crate) fn stamp_labels(&self, before: &Extensions, after: &mut Extensions) {
         let catalog = &self.objects.catalog;
         let has_copies =
@@ -310,7 +319,7 @@ mod tests {
     use super::*;
     use ringfort_ring::register::lock::Lock;
 
-    /// A client at a site sets a tag and the hold.
+    /// Simulates a client at `site` that sets a tag and the legal hold.
     fn change(extensions: &mut Extensions, site: u64, at_ms: u64, is_held: bool) {
         let mut stamps = LabelStamps::of(extensions);
         stamps.tags.advance(SiteId(site), at_ms);
@@ -355,7 +364,8 @@ mod tests {
         assert_eq!(shown(&first), ("100".to_owned(), Some(false)));
     }
 
-    /// The second site's clock is an hour behind, so the tags that it receives seem to be dated in the future.
+    /// The first site's tags win a conflict, and that site then changes them once more. Both sites must end up with the newest
+    /// tags, although the second site's clock is an hour behind, so that the tags it receives seem to be dated in the future.
     #[test]
     fn tags_that_won_a_merge_yield_to_their_successor() {
         let (mut first, mut second) = (Extensions::new(), Extensions::new());
@@ -370,7 +380,8 @@ mod tests {
         assert_eq!(shown(&second).0, "3603000");
     }
 
-    /// Depending on the skew, both sites first keep their own tags, both take the other's, or they agree at once.
+    /// Two sites change the labels concurrently, and must converge. The three clock skews cover the possible results of the first
+    /// exchange: each site keeps its own tags, each takes the other's, or they agree at once.
     #[test]
     fn concurrent_changes_end_equal_and_keep_the_hold() {
         for skew_ms in [-5_000, 0, 5_000] {

@@ -1,4 +1,4 @@
-//! Histories without HTTP, on one node.
+//! Tests of changing a key's version history, on a single node and without HTTP.
 
 use super::*;
 use crate::tests::{get_text, new_bucket, put_text};
@@ -76,7 +76,7 @@ fn version(id: &str, after: Option<Ballot>) -> ForeignVersion {
     }
 }
 
-/// The object whose body is "one".
+/// Returns the metadata of an object whose body is the text "one".
 fn one() -> ForeignObject {
     ForeignObject {
         size: 3,
@@ -230,7 +230,7 @@ async fn a_bucket_belongs_either_to_its_import_or_to_everybody_else() {
 async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias() {
     let mut store = Store::new(Versioning::Enabled).await;
     let counts = |store: &Store| ["Prepare", "Accept", "Read"].map(|name| store.node.count(name));
-    // The first append loads the quotas, so its messages are not counted.
+    // The first append also loads the quotas, which takes extra messages. So count only those of the second append.
     store.append("a", None).await.unwrap();
     store.key = ObjectKey::parse("other").unwrap();
     let [prepares, accepts, reads] = counts(&store);

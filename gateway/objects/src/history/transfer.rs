@@ -1,4 +1,4 @@
-//! Stores and verifies the body of a foreign object.
+//! Stores and verifies the body of an object that comes from another store.
 
 use super::{AppendError, ForeignObject, ForeignPart};
 use crate::body::{BodyOptions, plain_checksums};
@@ -19,7 +19,7 @@ const PARTS_AT_ONCE: usize = 4;
 
 pub(super) type Parts<'a, E> = BoxStream<'a, Result<ForeignPart<E>, E>>;
 
-/// A body on its way into the cluster.
+/// The state needed to copy one object's body from another store into this cluster.
 pub(super) struct Transfer<'a> {
     pub(super) handle: ObjectHandle<'a>,
     pub(super) object: ForeignObject,
@@ -172,7 +172,8 @@ impl<E> ForeignPart<E> {
                 Ok(Some(bytes))
             }
             None if self.size == 0 => {
-                // The body pipeline polls again after the end, which not every stream allows. So swap in one that does.
+                // The caller polls again after the end, which not every stream allows. So replace the stream with one that always
+                // returns `None`.
                 self.bytes = stream::poll_fn(|_| std::task::Poll::Ready(None)).boxed();
                 Ok(None)
             }

@@ -1,4 +1,5 @@
-//! Reads the pieces of a replica back, and checks them against its ETag and checksums.
+//! Verifies a large replicated body that arrived in several pieces, by reading it back and checking the object's ETag and
+//! checksums.
 //!
 //! That can take hours, and the connection may break meanwhile. So it runs in a task of its own, and the sender's requests only
 //! wait for it.
@@ -22,17 +23,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a request waits for the verification. This is far shorter than the sender's timeout.
+/// How long a replication request waits for the received body to be verified. This is far shorter than the sender's timeout.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 type Outcome = Shared<BoxFuture<'static, Result<(), OperationError>>>;
 
-/// The verifications that run in this process.
+/// The verifications of replicated bodies that are running in this process, by upload id.
 #[derive(Default)]
 pub(crate) struct Verifications(Mutex<BTreeMap<UploadId, Outcome>>);
 
 impl ObjectHandle<'_> {
-    /// Starts verifying the pieces unless that is already under way, and waits up to `WAIT_MAX` for the result.
+    /// Starts verifying a replicated body that arrived in pieces, unless that is already under way, and waits up to `WAIT_MAX`
+    /// for the result.
     #[boxed]
     pub(super) async fn await_verification(
         &self,
@@ -67,8 +69,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Verifies the pieces, and marks the upload as verified. If they are wrong or corrupt, the upload is aborted. After any
-    /// other failure, they are kept for the next try.
+    /// Verifies a replicated body that arrived in pieces, and marks its upload as verified. If the data is wrong or corrupt, the
+    /// upload is aborted. After any other failure, the data is kept for the next try.
     #[boxed]
     async fn verify_pieces(
         &self,
@@ -107,7 +109,8 @@ impl ObjectHandle<'_> {
             return Err(AppendError::mismatch("length").into());
         }
         if upload.is_sealed_by_customer() {
-            // Only the customer can decrypt an SSE-C body. Each chunk was checked against its digest when it arrived.
+            // Only the customer can decrypt an SSE-C body, so its content cannot be verified here. Each chunk was checked against
+            // its digest when it arrived.
             return Ok(());
         }
 

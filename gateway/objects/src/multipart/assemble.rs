@@ -1,4 +1,4 @@
-//! Builds an object from the parts that a client lists and the parts that are stored. Pure.
+//! Assembles the object for CompleteMultipartUpload, by matching the client's list of parts against the stored parts. No IO.
 
 use crate::limits::OBJECT_BYTES_MAX;
 use ringfort_coordinator::ListedPart;
@@ -345,7 +345,8 @@ mod tests {
         )
         .unwrap();
         assert!(made.checksums[0].is_composite);
-        // Nobody asked for a checksum, and a SHA cannot be combined.
+        // The upload requested no checksum, and the parts' SHA checksums cannot be combined into one for the whole object. So the
+        // object gets none.
         let made = assemble(&upload(None), &[asked(1)], vec![there(1, 1, sha)]).unwrap();
         assert!(made.checksums.is_empty());
         // If the parts use different algorithms, the object gets no checksum.

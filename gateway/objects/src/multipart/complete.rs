@@ -1,7 +1,7 @@
 //! Turns an upload into an object.
 //!
-//! One proposal checks the condition, sets the object and ends the upload. So a crash cannot fall between two steps, only one of
-//! two completions wins, and a failed condition leaves the upload open. No data moves.
+//! One atomic write checks the condition, stores the object and ends the upload. So a crash cannot fall between two steps, only
+//! one of two concurrent completions wins, and a failed condition leaves the upload open. No data moves.
 
 use crate::encryption::kms_failure;
 use crate::multipart::assemble::{AssembledObject, assemble};
@@ -61,7 +61,8 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let state = self.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
-            // This comes before all other checks, because a retry must not fail just because an earlier try succeeded.
+            // The upload is not open, perhaps because an earlier try of this request completed it. Handle that before all other
+            // checks, which might fail only because that try succeeded.
             return self.earlier_completion(Some(&state), id, options).await;
         };
         options.expected.check_upload(upload)?;
@@ -92,7 +93,7 @@ impl ObjectHandle<'_> {
             Ok(assembled) => assembled,
             Err(error) => {
                 // A concurrent request may have ended the upload, perhaps with this same list, and cleared its parts while we
-                // read them. So the error stands only if the upload is still open.
+                // read them. So report the error only if the upload is still open.
                 let state = self.state().await?;
                 if state.has_open(id) {
                     return Err(error.into());
@@ -102,8 +103,8 @@ impl ObjectHandle<'_> {
         };
 
         options.expected.check_object(&assembled)?;
-        // The commit checks the condition again, but status 200 may have been sent by then. SDKs take an error inside a 200 for a
-        // transient fault, so fail now if possible.
+        // The commit checks the condition again, but status 200 may have been sent by then. SDKs treat an error inside a 200
+        // response as a transient fault, so fail now if possible.
         check_condition(&options.condition, Some(&state), self.key)?;
         // The parts' bytes already count towards the quota.
         let exact = usage_delta(self.bucket.versioning, Some(&state), 0);
@@ -247,7 +248,7 @@ fn parts_digest_of(asked: &[CompletePart]) -> [u8; 16] {
     digest
 }
 
-/// The answer that was given when the upload was completed with this list.
+/// Returns the stored result of an earlier completion of upload `id`, provided that its list of parts had the same `digest`.
 fn completed_with(
     state: Option<&KeyState>,
     id: UploadId,

@@ -1,4 +1,4 @@
-//! What a client expects of the object that its upload becomes.
+//! Checks the object that CompleteMultipartUpload assembles against the size and checksums that the client expects.
 
 use crate::multipart::assemble::AssembledObject;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
@@ -13,7 +13,7 @@ pub struct ExpectedObject {
     pub checksum_type: Option<ChecksumType>,
     /// The size, in decimal.
     pub size: Option<String>,
-    /// Checksums in base64. A composite one may end in its number of parts.
+    /// Checksums in base64. A composite checksum may have the number of parts as a suffix, such as `-3`.
     pub checksums: Vec<(ChecksumAlgorithm, String)>,
 }
 

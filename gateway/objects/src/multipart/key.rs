@@ -1,8 +1,8 @@
 //! Lets the first part of an upload decide its data key.
 //!
-//! All parts of a body share one data key, and a copy can share its source's stored bytes only under the source's key. So if the
-//! first part to arrive is a copy, the upload adopts its source's key. Otherwise the upload keeps the key that it was created
-//! with. No part is encrypted before this decision is committed.
+//! All parts of a body are encrypted with one data key. UploadPartCopy can share the source object's bytes on disk only if the
+//! upload uses the source's key. So if the first part to arrive is such a copy, the upload adopts its source's key. Otherwise the
+//! upload keeps the key that it was created with. No part is encrypted before this decision is committed.
 
 use crate::multipart::find_open;
 use crate::multipart::state::unchanged_body;
@@ -17,7 +17,7 @@ use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{KeyState, OpenUpload};
 use ringfort_wire::task::boxed;
 
-/// The mutation that fixes an upload's data key, unless another part has already done so.
+/// The mutation that decides which data key encrypts an upload's parts, unless another part has already decided that.
 struct DecideKey {
     upload: UploadId,
     /// The copy source's key to adopt, or `None` to keep the upload's own key.
@@ -53,8 +53,8 @@ impl Mutation for DecideKey {
 }
 
 impl ObjectHandle<'_> {
-    /// Fixes the upload's data key as `offered`, or as its own key if none is offered. Another part may have been first, so use
-    /// the key of the returned upload.
+    /// Decides which data key encrypts the upload's parts: `offered` if given, or else the key that the upload was created with.
+    /// A concurrent part may have decided first, so callers must use the key of the returned upload.
     #[boxed]
     pub(super) async fn decide_upload_key(
         &self,

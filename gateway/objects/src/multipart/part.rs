@@ -1,7 +1,7 @@
 //! Stores and finds the parts of an upload.
 //!
-//! A part is stored in three steps. First, a linearizable read shows that the upload is open and its data key is fixed. Then the
-//! chunks are stored, and last the part's own register is written. The chunks of a part, and of any part that it replaces, stay
+//! A part is stored in three steps. First, a linearizable read shows that the upload is open and its data key is decided. Then
+//! the chunks are stored, and last the part's metadata is written. The chunks of a part, and of any part that it replaces, stay
 //! until the upload has ended.
 
 use crate::body::{BodyOptions, plain_checksums};
@@ -36,7 +36,7 @@ use std::ops::Range;
 /// How many parts one listing call asks for.
 const PARTS_PER_PAGE: usize = 1_000;
 
-/// Sets or clears the register of a part.
+/// Writes the metadata of one part of a multipart upload, or clears it if `part` is `None`.
 pub(crate) struct PartMutation<'a> {
     pub(crate) upload: UploadId,
     pub(crate) number: u16,
@@ -69,8 +69,9 @@ impl Mutation for PartMutation<'_> {
         match self.part {
             Some(part) => {
                 if state.would_forget_chunks() {
-                    // The part was replaced so often that its register could not list all its old chunks. Their bytes could
-                    // not be counted any more, so refuse the write if any byte quota applies.
+                    // The part has been replaced so often that its metadata has no room to list more old chunks. Unlisted chunks
+                    // would escape the usage count. So refuse the write if any byte quota applies, by asking for an impossible
+                    // amount.
                     round.reservation.check(UsageDelta::of_bytes(u64::MAX))?;
                 }
                 round.reservation.reserve(UsageDelta::of_bytes(part.size))?;
@@ -258,8 +259,8 @@ impl ObjectHandle<'_> {
         Ok(cipher)
     }
 
-    /// Fixes the upload's data key if this is its first part, and returns the resulting upload and cipher. `offered` is the key
-    /// of a copy source whose stored bytes the part could share.
+    /// Decides the upload's data key if no earlier part has done so, and returns the resulting upload and cipher. `offered` is
+    /// the key of a copy source whose stored bytes the part could share.
     #[boxed]
     async fn decided(
         &self,
@@ -276,7 +277,7 @@ impl ObjectHandle<'_> {
         Ok((upload, cipher))
     }
 
-    /// Whether to store a part's digests, so that a later copy of the part need not read it to compute them.
+    /// Whether to store a part's digests, so that a later copy request for this part need not read the data to compute them.
     fn keeps_digests(&self, cipher: &BodyCipher) -> bool {
         self.coordinator().may_link() && !cipher.hides_digests
     }
@@ -347,7 +348,7 @@ fn part_options<'a>(upload: &'a OpenUpload, cipher: &BodyCipher) -> BodyOptions<
     }
 }
 
-/// The checksum that a part gets if the client sends none.
+/// Returns the checksum algorithm to use for a part that the client sends without a checksum.
 pub fn part_algorithm(upload: &OpenUpload) -> ChecksumAlgorithm {
     upload
         .checksum

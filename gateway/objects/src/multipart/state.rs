@@ -1,11 +1,11 @@
-//! The multipart uploads of a key, as its register lists them.
+//! Helpers for the lists of open and recently ended multipart uploads that are stored in a key's state.
 
 use ringfort_coordinator::InlineBody;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
 
-/// The most bytes that open uploads may add to a key's value. Every write of the key writes them again, on each replica. This
-/// allows about 300 uploads without metadata, or three with the largest possible metadata.
+/// The most bytes that open uploads may add to a key's stored state. The limit matters because every write to the key rewrites
+/// that state on each replica. It allows about 300 uploads without metadata, or three with the largest possible metadata.
 const OPEN_BYTES_MAX: usize = 32 << 10;
 
 /// How long a key remembers an ended upload, in order to answer retries.
@@ -23,8 +23,8 @@ pub(crate) fn trim_ended(state: &mut KeyState, now_ms: u64) {
     state.ended.drain(..surplus);
 }
 
-/// Whether these open uploads, including a new one, fit into a key's value. Only new uploads are refused; existing ones continue
-/// even above the limit.
+/// Whether these open uploads, including a new one, fit into a key's stored state. Only new uploads are refused; existing ones
+/// continue even above the limit.
 pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     let alone = KeyState {
         uploads: with_one_more.to_vec(),
@@ -33,7 +33,8 @@ pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     alone.encode().len() <= OPEN_BYTES_MAX
 }
 
-/// Returns the inline body for a write that leaves the key's object unchanged: keep it, if the key has an object.
+/// Returns what to do with the inline body (a small body stored with the metadata) in a write that leaves the key's object
+/// unchanged. The body is kept if the key has an object.
 pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     if state.head.is_some() {
         InlineBody::Keep
@@ -42,8 +43,9 @@ pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     }
 }
 
-/// Returns the uploads that a write has ended, by comparing the states before and after it. The caller cannot just remember what
-/// it last selected: the committed value may come from an earlier round, which selected fewer uploads.
+/// Returns the uploads that a write has ended, by comparing the states before and after it. The caller cannot simply remember
+/// which uploads it last chose to end. A consensus write may take several rounds, and the committed value may come from an
+/// earlier round that chose fewer.
 pub fn ended_between<'a>(
     before: &'a KeyState,
     after: &'a KeyState,
@@ -54,12 +56,12 @@ pub fn ended_between<'a>(
         .filter(|upload| !after.has_open(upload.id))
 }
 
-/// The upload, if it is open.
+/// Returns the upload `id` if it is open.
 pub fn find_open(state: Option<&KeyState>, id: UploadId) -> Option<&OpenUpload> {
     state?.uploads.iter().find(|upload| upload.id == id)
 }
 
-/// The upload, if it has ended recently.
+/// Returns the upload `id` if it was recently completed or aborted.
 pub fn find_ended(state: Option<&KeyState>, id: UploadId) -> Option<&EndedUpload> {
     state?.ended.iter().find(|ended| ended.id == id)
 }
@@ -95,7 +97,8 @@ mod tests {
         }
     }
 
-    /// Without this limit, anyone who may start uploads could make every write of the key arbitrarily large.
+    /// Open uploads are stored in their key's state. Without a limit on their size, anyone who may start uploads could make every
+    /// write to the key arbitrarily large.
     #[test]
     fn open_uploads_are_bounded_by_what_they_add_to_each_write_of_their_key() {
         assert!(uploads_fit(&vec![open(0); 300]));

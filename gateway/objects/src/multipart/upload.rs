@@ -97,7 +97,7 @@ impl ObjectHandle<'_> {
             .unwrap_or(upload))
     }
 
-    /// An open upload, by a linearizable read.
+    /// Looks up an open upload, with a linearizable read.
     #[boxed]
     pub async fn find_upload(&self, id: UploadId) -> Result<OpenUpload, OperationError> {
         let open = self
@@ -109,7 +109,8 @@ impl ObjectHandle<'_> {
         Ok(open.ok_or_else(|| no_such_upload(&id.to_string()))?)
     }
 
-    /// Aborts an upload and frees its parts. A concurrent completion changes the same register, so only one of the two succeeds.
+    /// Aborts an upload and frees its parts. A concurrent completion writes to the same key state, so only one of the two
+    /// succeeds.
     #[boxed]
     pub async fn abort_upload(&self, id: UploadId) -> Result<(), OperationError> {
         let invocation = self.invocation().with(&id.0).digest();
@@ -119,7 +120,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// An id begins with 48 bits of the time, so that listings show a key's uploads in the order in which they were started.
+/// Generates an upload id. Its first 48 bits are the start time, so that listings show a key's uploads in the order in which they
+/// were started.
 fn new_upload_id(initiated_ms: u64, mut random: [u8; 16]) -> UploadId {
     let [_, _, time @ ..] = initiated_ms.to_be_bytes();
     random[..time.len()].copy_from_slice(&time);

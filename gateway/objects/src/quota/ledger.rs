@@ -1,5 +1,5 @@
-//! A gateway's view of how much a bucket or an account holds: the storage nodes' last count, plus what the gateway has written
-//! since that count began.
+//! Estimates how much a bucket or an account stores. The estimate is the usage that the storage nodes last counted, plus what
+//! this gateway has written since that count began.
 
 use ringfort_catalog::Quota;
 use ringfort_wire::message::Usage;
@@ -50,15 +50,16 @@ impl Neg for UsageDelta {
     }
 }
 
-/// The ledger of one bucket or account.
+/// This gateway's running estimate of how much one bucket or account stores.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The result of the last successful count, or `None` if there has been none.
+    /// The usage that the storage nodes last reported, or `None` if they have not reported any yet.
     counted: Option<Usage>,
-    /// What this gateway has written since the last successful count began. The count may include some of it, so the total errs
-    /// on the high side.
+    /// What this gateway has written since it asked the storage nodes for `counted`. Their figure may already include some of
+    /// these writes, so the sum errs on the high side.
     since: UsageDelta,
-    /// The part of `since` that was written after the count in progress began.
+    /// The part of `since` that was written after the storage nodes began their current recount. It replaces `since` when that
+    /// recount succeeds.
     during: UsageDelta,
     /// The usage reserved by writes in progress.
     open: UsageDelta,
@@ -66,13 +67,13 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Records that a count has begun.
+    /// Records that the storage nodes are being asked to count the usage.
     pub(super) fn begin(&mut self, now: Instant) {
         self.began = Some(now);
         self.during = UsageDelta::default();
     }
 
-    /// Records the result of the count. Pass `None` if it failed.
+    /// Records the usage that the storage nodes have counted. Pass `None` if the count failed.
     pub(super) fn end(&mut self, counted: Option<Usage>) {
         if counted.is_some() {
             self.counted = counted;
@@ -84,7 +85,7 @@ impl Ledger {
         self.counted.is_some()
     }
 
-    /// Whether the last count began at least `age` ago.
+    /// Whether the storage nodes were last asked for the usage at least `age` ago, or never.
     pub(super) fn is_older_than(&self, age: Duration, now: Instant) -> bool {
         self.began
             .is_none_or(|began| now.saturating_duration_since(began) >= age)

@@ -25,11 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a count or an account's quota stays fresh.
+/// How long a usage figure or an account's quota is cached before it is refreshed.
 const CACHE_TTL: Duration = Duration::from_secs(5);
-/// How fresh a count must be before a write is refused.
+/// The maximum age of a usage figure on which a write is refused. An older figure is refreshed first.
 const REFUSAL_CACHE_TTL: Duration = Duration::from_secs(1);
-/// How long a write waits for a lookup or a count: a quota that cannot be looked up must not block writes.
+/// How long a write waits for a quota or the current usage to be looked up. A lookup that hangs must not block writes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many buckets and accounts are remembered.
 const CACHE_ENTRIES_MAX: usize = 10_000;
@@ -45,7 +45,7 @@ enum QuotaScope {
 #[derive(Debug, Default)]
 struct ScopeUsage {
     ledger: Mutex<Ledger>,
-    /// Locked during a count.
+    /// Held while the storage nodes are asked for the usage, so that only one such query runs at a time.
     counting: tokio::sync::Mutex<()>,
     /// For an account: the buckets that this gateway has written to, and when. The cached list of buckets may not have them yet.
     written_to: Mutex<HashMap<BucketId, (BucketRef, Instant)>>,
@@ -83,7 +83,7 @@ struct QuotaLimit {
     bucket: BucketRef,
 }
 
-/// The room that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
+/// The share of quota that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
 #[derive(Default)]
 pub(crate) struct QuotaReservation {
     limits: Vec<QuotaLimit>,
@@ -136,7 +136,7 @@ impl Quotas {
 
     /// Like [`Quotas::reservation`], but first refreshes whatever may be stale. Used before refusing a write.
     pub(crate) async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
-        // If the lookup gets no answer, the known quota stands.
+        // If the lookup times out, the cached quota remains in effect.
         drop(timeout(LOOKUP_TIMEOUT, self.look_up(&bucket.owner)).await);
         let room = self.reservation(bucket).await;
         for limit in &room.limits {
@@ -146,7 +146,7 @@ impl Quotas {
         room
     }
 
-    /// Notes a change for which no [`QuotaReservation`] was taken: a deletion.
+    /// Records a change in usage that had no [`QuotaReservation`], as is the case for deletions.
     pub(crate) fn record(&self, bucket: &Bucket, change: UsageDelta) {
         let held = self.held.lock();
         if held.is_empty() {
@@ -252,7 +252,7 @@ impl Quotas {
             let ledger = limit.held.ledger.lock();
             let now = Instant::now();
             let is_known = ledger.is_counted() && !ledger.is_older_than(2 * CACHE_TTL, now);
-            // Writes that arrive during the first count wait for it too.
+            // While the usage is being counted for the first time, later writes wait for the result too.
             let is_first = !ledger.is_counted() && !ledger.is_older_than(LOOKUP_TIMEOUT, now);
             (is_known, is_first || ledger.is_older_than(CACHE_TTL, now))
         };
@@ -275,7 +275,7 @@ impl Quotas {
         {
             let mut ledger = limit.held.ledger.lock();
             let now = Instant::now();
-            // A count that began while this one waited is good enough.
+            // If another task began a count while we waited for the lock, its result is fresh enough.
             let good_for = good_for.max(now.saturating_duration_since(asked));
             if !ledger.is_older_than(good_for, now) {
                 return;
@@ -320,12 +320,12 @@ async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
 }
 
 impl QuotaReservation {
-    /// Whether a write fits, as far as is known.
+    /// Whether a write fits into all its quotas, according to the cached usage.
     pub(crate) fn fits(&self, growth: UsageDelta) -> bool {
         self.limits.iter().all(|limit| limit.fits(growth))
     }
 
-    /// Returns the error for a write that does not fit.
+    /// Checks that a write fits into all its quotas, without reserving anything.
     ///
     /// # Errors
     /// `QuotaExceeded`.
@@ -334,7 +334,7 @@ impl QuotaReservation {
         exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
     }
 
-    /// Reserves the room for a write, replacing its earlier reservation.
+    /// Reserves quota for a write. Anything that this reservation held before is released first.
     ///
     /// # Errors
     /// `QuotaExceeded`.

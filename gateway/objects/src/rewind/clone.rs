@@ -12,7 +12,8 @@ use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 
-/// The labels that a cloned object inherits. Its ACL, lock and replication state only make sense in the original bucket.
+/// The metadata that a cloned object inherits. The source's ACL, lock and replication state only make sense in the original
+/// bucket.
 const INHERITED: [ExtensionTag; 3] = [
     ExtensionTag::STORAGE_CLASS,
     ExtensionTag::TAGS,
@@ -68,7 +69,8 @@ impl Objects {
             after: None,
         };
         match to.commit_owned(owner, &mut first, chunks).await {
-            // The object exists by now. A gateway that has lost the job's lease may still have copied it.
+            // The object already exists in the clone, which counts as success. Another gateway that ran this job before us may
+            // have copied it in the meantime.
             Err(OperationError::Refused(error)) if error.code == ErrorCode::PreconditionFailed => {
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! The progress of a rewind. The client passes it back with each request for the next page.
+//! The progress of rewinding a bucket to an earlier state. The client passes it back with each request for the next page.
 
 use ringfort_types::extensions::encode;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ const SEPARATOR: char = '\u{1}';
 /// One of the passes that a rewind makes over the keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pass {
-    /// Changes nothing, and stops the rewind if its copies exceed a quota or the free space.
+    /// A dry run. It stops the rewind if the versions that have to be copied would exceed a quota or the free space.
     Check,
     /// Makes earlier versions current again by copying them. A preview has only this pass, which then covers all keys.
     #[default]
@@ -21,7 +21,7 @@ pub(super) enum Pass {
 pub(super) struct RewindCursor {
     pub(super) pass: Pass,
     pub(super) after: Option<String>,
-    /// The number and the size of the copies so far.
+    /// The number of versions to copy that have been counted so far, and their total size in bytes.
     pub(super) copies: (i64, i64),
     pub(super) has_failed: bool,
     pub(super) lacks_room: bool,
@@ -33,8 +33,8 @@ pub(super) struct RewindCursor {
 ringfort_pins::pin!("rewind-cursor", types: [RewindCursor]);
 
 impl RewindCursor {
-    /// Encodes the cursor as text. An older release reads that text as a key, and rewinds all keys after it. So the text begins
-    /// with the last key that has been through all passes.
+    /// Encodes the cursor as text. A gateway with an older Ringfort release treats the whole text as an object key, and rewinds
+    /// all keys after it. So that it skips no work, the text begins with the last key that has been through all passes.
     pub(super) fn encode(&self) -> String {
         let done = self.after.as_deref().filter(|_| self.pass == Pass::Markers);
         let state = hex::encode(encode(self));

@@ -1,4 +1,4 @@
-//! Rewinds one key, with a copy of an earlier version or with a delete marker.
+//! Returns one key to an earlier state, by adding either a copy of an earlier version or a delete marker.
 
 use super::past::Past;
 use crate::hidden_upload::end_hidden_upload;
@@ -18,8 +18,8 @@ use ringfort_types::labels::storage_class;
 use ringfort_types::locks::set_lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
-/// Marks a copy with the id of the original version, so that a repeated rewind recognises it. Comparing ETags would miss
-/// differences in metadata or encryption.
+/// A rewind restores an old version by copying it. This extension stores the original's id in the copy, so that a repeated rewind
+/// can see that the version is already restored. Comparing ETags instead would miss differences in metadata or encryption.
 const REWOUND_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
 
 #[cfg(test)]
@@ -38,7 +38,7 @@ pub(super) enum KeyOutcome {
 }
 
 impl ObjectHandle<'_> {
-    /// Rewinds to `snapshot`, or else to the request's time.
+    /// Returns this key to the state that it had in `snapshot`. Without a snapshot, uses the time in `request`.
     pub(super) async fn rewind(
         &self,
         history: &KeyHistory,
@@ -121,8 +121,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Removes the storage class from `source` if it is that of a tier (a remote store), so that clients can read a copy of it at
-    /// once. Otherwise the copy would be moved straight back to the tier.
+    /// Prepares `source` for being copied: removes its storage class if that class is a tier (a remote store). The copy then
+    /// stays in the cluster, where clients can read it at once, instead of being moved straight back to the tier.
     pub(super) async fn unarchived(
         &self,
         mut source: ObjectVersion,
@@ -134,7 +134,8 @@ impl ObjectHandle<'_> {
         Ok(source)
     }
 
-    /// Prepares a copy of a version, without its lock. The ciphertext is copied, so no key is needed, not even with SSE-C.
+    /// Prepares a copy of a version, without its lock. The ciphertext is copied, so no encryption key is needed, not even with
+    /// SSE-C.
     pub(crate) async fn copy_version(
         &self,
         source: ObjectVersion,
@@ -163,7 +164,8 @@ fn origin(head: &ObjectHead) -> Ballot {
         .unwrap_or(head.version)
 }
 
-/// Adds an object or a delete marker, unless a client has written meanwhile.
+/// The mutation that rewinds a key by adding an object or a delete marker. It fails if a client has written to the key in the
+/// meantime.
 pub(super) struct Rewind {
     pub(super) object: Option<NewObject>,
     /// The version that must still be the key's newest. If `None`, the key must have no versions.

@@ -46,7 +46,8 @@ const UNKNOWN_SPACE: &str =
 
 impl Objects {
     /// Rewinds the next page of keys, and starts no further keys once `budget` has passed. A key that fails does not stop the
-    /// others. Only the first page needs `free_bytes`.
+    /// others. `free_bytes` is the cluster's free space. Only the first page needs it, because the cursor carries it from then
+    /// on.
     #[boxed]
     pub async fn rewind_page(
         &self,
@@ -100,7 +101,8 @@ impl Objects {
                 }
                 Pass::Copies | Pass::Markers => break,
             }
-            // If this one listing covered all keys, run the next pass on it right away. Otherwise the page ends here.
+            // If all keys fit into this one listing, reuse the listing for the next pass. Otherwise return a cursor, with which
+            // the client asks for the next page.
             if !(is_first && is_over) {
                 page.next = Some(cursor.encode());
                 return Ok(page);
@@ -190,7 +192,8 @@ impl Objects {
         changed
     }
 
-    /// Rewinds one key. Retries if the bucket's settings change, which is likely during an incident.
+    /// Rewinds one key. Retries if the bucket's settings change. That is likely, because rewinds tend to run while operators are
+    /// responding to an incident.
     async fn rewind_key(
         &self,
         bucket: &Bucket,
@@ -220,7 +223,8 @@ impl Objects {
         Err(OperationError::BucketChanged)
     }
 
-    /// Whether the bucket's history reaches back to the request's time. A rewind to an earlier time would hide every object.
+    /// Whether the bucket's history reaches back to the request's time. Rewinding to a time before the history begins would put a
+    /// delete marker on every object.
     ///
     /// Imported and replicated versions can be older than their bucket, so this searches for such a version for up to `budget`.
     #[boxed]

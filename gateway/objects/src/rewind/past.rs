@@ -5,7 +5,7 @@ use crate::history::HistoryEntry;
 use ringfort_catalog::failure::OperationError;
 use ringfort_types::history_gaps::HistoryGaps;
 
-/// What a key showed at some time.
+/// The state of a key at some earlier time.
 pub(crate) enum Past<'a> {
     /// The object or delete marker that was current, or `None` if the key did not exist.
     Known(Option<&'a HistoryEntry>),
@@ -21,8 +21,8 @@ const MAY_HAVE_EXPIRED: &str = "a lifecycle rule may have removed the version of
 impl ObjectHandle<'_> {
     /// Finds the version that was current at `at_ms`.
     ///
-    /// `versions` is the key's history. It must be listed before this call, so that the key's state, which is read here, records
-    /// every removal that affected the listing.
+    /// `versions` is the key's history. The caller must list it before this call. This function then reads the key's log of
+    /// removed versions, which thus covers every removal that affected the listing.
     pub(crate) async fn past<'v>(
         &self,
         versions: &'v [HistoryEntry],
@@ -38,7 +38,8 @@ impl ObjectHandle<'_> {
             return Ok(Past::Gone(REMOVED));
         }
 
-        // The following version records its predecessor, which shows whether a version between the two was removed.
+        // Look at the first version after `at_ms`. It records which version it replaced, and so reveals whether a version between
+        // `then` and itself has been removed.
         let Some(next) = versions.get(index.map_or(0, |index| index + 1)) else {
             return Ok(Past::Known(then));
         };
@@ -62,8 +63,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Whether a lifecycle rule could by now have expired a version of this key that was replaced at `replaced_ms`, whatever its
-    /// size and tags.
+    /// Whether a lifecycle rule could have deleted, by now, a version of this key that became noncurrent at `replaced_ms`. The
+    /// rules' filters on size and tags are ignored.
     fn may_have_expired(&self, replaced_ms: u64) -> bool {
         let day = self.objects.lifecycle_day();
         let key = self.key.as_str();
@@ -75,11 +76,11 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the key was created after `at_ms`: its record of removals began after that time, and no later than its oldest
-/// remaining version.
+/// Whether the key is known to have been created after `at_ms`. `gaps` is the key's log of removed versions, and `oldest_ms` is
+/// the date of its oldest remaining version. The log must have started after `at_ms`, and no later than `oldest_ms`.
 ///
-/// If the record began earlier, the key is older than that version. A lack of recorded removals then proves nothing, because
-/// older releases remove versions without recording it.
+/// If the log had already started by `at_ms`, the key is older than its oldest remaining version. An empty log then proves
+/// nothing, because older Ringfort releases remove versions without logging it.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
 }
@@ -106,7 +107,7 @@ mod tests {
         }
         let gaps = key.history_gaps();
         assert!(began_after(&gaps, 5, 10));
-        // Only the second version remains.
+        // Now suppose that the first version is gone, so that the oldest remaining one is dated 20.
         assert!(began_after(&gaps, 5, 20));
         assert!(!began_after(&gaps, 10, 20));
         assert!(!began_after(&gaps, 15, 20));

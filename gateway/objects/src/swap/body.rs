@@ -1,6 +1,6 @@
-//! Encrypts a version's body again with a fresh data key, reads it back, and swaps it in.
+//! Re-encrypts a version's body with a fresh data key, verifies the result, and replaces the old body with it.
 //!
-//! Wrapping the old data key would not be enough, because that key remains unprotected in old log segments and backups.
+//! Merely wrapping the old data key would not be enough, because that key remains unprotected in old log segments and backups.
 
 use super::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
@@ -22,26 +22,27 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a running rewrite is renewed. This is far below `--orphan-age`, after which an open rewrite expires.
+/// How often a running rewrite marks itself as still active. This is far below `--orphan-age`, the time after which an inactive
+/// rewrite expires.
 const RENEW_EVERY: Duration = Duration::from_secs(15);
 
-/// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
+/// A version's new body, which is stored but has not replaced the old body yet. Dropping it deletes its chunks.
 pub struct StagedBody {
-    /// The version as the swap expects to find it.
+    /// The version's current metadata. Replacing the body fails if the version is stored differently by then.
     pub old: Box<ObjectHead>,
-    /// The version as it will be stored.
+    /// The version's metadata once the new body has replaced the old one.
     pub new: ObjectHead,
     pub(crate) inline: Bytes,
     /// The hash of the plaintext that was read from the old body, or `None` if the ciphertext was copied.
     pub(crate) digest: Option<blake3::Hash>,
-    /// Set if the swap also changes the version's storage class.
+    /// Set if replacing the body also changes the version's storage class.
     pub class_change: Option<ClassChange>,
     pub(crate) body: Body,
     pub(crate) placed: PlacedBody,
 }
 
 impl StagedBody {
-    /// Describes a copy of the ciphertext of `old`, which has been stored in new chunks that belong to `owner`.
+    /// Builds the staged body after the ciphertext of `old` has been copied unchanged into new chunks, which belong to `owner`.
     pub(crate) fn of_ciphertext(
         old: Box<ObjectHead>,
         owner: BodyOwner,
@@ -53,7 +54,8 @@ impl StagedBody {
             body: placed.place().clone(),
             ..(*old).clone()
         };
-        // Drop the reference to the tier. The copy is in the cluster, and two bodies must never share an object in a tier.
+        // Drop the reference to the tier (the remote store). The new body is in the cluster, and two bodies must never share an
+        // object in a tier.
         if new.tiered().is_some() {
             new.set_tiered(None);
         }
@@ -68,7 +70,7 @@ impl StagedBody {
         }
     }
 
-    /// Turns the staged body into a new object to commit, instead of swapping it into the old version.
+    /// Uses this body for a new object that is ready to commit, instead of replacing the body of the existing version.
     pub(crate) fn into_new_object(self) -> (NewObject, PendingChunks) {
         let object = NewObject {
             head: self.new,
@@ -89,7 +91,8 @@ pub(super) struct CipherChange<'a> {
 }
 
 impl ObjectHandle<'_> {
-    /// Stores a second copy of a version's body, with `new_encryption`. The version must have been found with `wants_body` set.
+    /// Re-encrypts a version's body with `new_encryption`, and stores the result without replacing the old body yet. The version
+    /// must have been found with `wants_body` set.
     #[boxed]
     pub async fn stage_body(
         &self,
@@ -107,7 +110,8 @@ impl ObjectHandle<'_> {
 
         let coordinator = self.coordinator();
         let row = self.row();
-        // Only a swap of the newest version can carry an inline body. For an older version, even a small body goes into a chunk.
+        // A rewritten body can be stored inline, with the metadata, only if it belongs to the key's newest version. For an older
+        // version, even a small body goes into a chunk.
         let stays_inline = version.head.body.is_inline()
             && version.row == row
             && version.head.size <= coordinator.inline_max_of(self.bucket.reference) as u64;
@@ -129,7 +133,7 @@ impl ObjectHandle<'_> {
         self.while_open(owner, staging.boxed()).await
     }
 
-    /// Verifies a staged body and swaps it into its version. Deletes the old body if every replica has applied the swap.
+    /// Verifies a newly stored body, and makes the version use it. Deletes the old body if every replica has applied that change.
     ///
     /// # Errors
     /// `Conflict` if the version is gone or stored differently by now, or the rewrite has expired.
@@ -137,7 +141,7 @@ impl ObjectHandle<'_> {
     pub async fn swap_in(&self, mut staged: StagedBody) -> Result<RewriteOutcome, OperationError> {
         self.while_open(staged.new.owner, self.read_back(&staged).boxed())
             .await?;
-        // From here on the version may refer to the chunks, even if this future is dropped.
+        // From here on the version may refer to the new chunks, so they must not be deleted if this future is dropped.
         staged.body.keep();
         staged.placed.keep();
         let swap = BodySwap {
@@ -154,9 +158,10 @@ impl ObjectHandle<'_> {
         Ok(swapped?)
     }
 
-    /// Swaps in the body that `upload` has written, and frees the old body if every replica has applied the swap.
+    /// Replaces a version's body with the one that `upload` has written. Frees the old body if every replica has applied the
+    /// change.
     ///
-    /// An inner error means that the swap was refused. After an outer error, it may have been applied.
+    /// `Ok(Err(_))` means that the change was refused. After `Err(_)`, the change may or may not have been applied.
     #[boxed]
     pub async fn swap_and_release(
         &self,
@@ -297,7 +302,7 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Reads the new body as a client would, from its manifest alone.
+    /// Verifies the new body by reading it as a client would, using only the version's new metadata.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
         let coordinator = self.coordinator();
         let new = &staged.new;
@@ -333,7 +338,8 @@ impl ObjectHandle<'_> {
         Ok(cipher.data_key().cloned())
     }
 
-    /// Runs `work` while renewing the hidden upload `owner`, so that it does not expire. Aborts the upload if `work` fails.
+    /// Runs `work`, and meanwhile keeps the internal upload `owner` from expiring, so that garbage collection spares the chunks
+    /// that it has stored. Aborts the upload if `work` fails.
     pub async fn while_open<T, E: From<OperationError>>(
         &self,
         owner: BodyOwner,
@@ -370,7 +376,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Ends a hidden upload. If that fails, the upload expires later.
+    /// Ends the internal upload `owner`, under which a job was storing a new body. If that fails, the upload expires later.
     #[boxed]
     pub async fn abort(&self, owner: BodyOwner) {
         if let Err(error) = self

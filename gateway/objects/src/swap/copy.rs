@@ -1,4 +1,4 @@
-//! Copies a version's body to the place where its storage class now stores new bodies.
+//! Relocates a version's body, by copying it to wherever new bodies of its storage class are currently stored.
 //!
 //! An encrypted body is copied as ciphertext, so SSE-C needs no key. A plaintext body is encrypted on the way, as a new write
 //! would be.
@@ -18,8 +18,8 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, Object
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Stores a second copy of a version's body, with unchanged encryption. The version must have been found with `wants_body`
-    /// set.
+    /// Copies a version's body into new chunks with unchanged encryption, without replacing the old body yet. The version must
+    /// have been found with `wants_body` set.
     #[boxed]
     pub async fn stage_relocation(
         &self,
@@ -120,7 +120,7 @@ impl ObjectHandle<'_> {
         Ok((body, placed))
     }
 
-    /// Stores encrypted chunks unchanged under a new owner. `stored` must yield each of `chunks` in one piece.
+    /// Stores encrypted chunks unchanged as the chunks of a new body. `stored` must yield each of `chunks` in one piece.
     async fn push_chunks(
         &self,
         head: &ObjectHead,

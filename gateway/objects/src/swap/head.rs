@@ -1,4 +1,4 @@
-//! Swaps that leave the bytes of a body where they are.
+//! Changes to how a version is stored that touch only its metadata: a new storage class, or a newly wrapped data key.
 
 use super::{RewriteOutcome, require_swapped};
 use crate::ObjectHandle;
@@ -11,7 +11,7 @@ use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Gives a version the storage class that `new` names. Both heads must have the same body.
+    /// Changes a version's storage class to the one in `new`. `old` and `new` must refer to the same body.
     #[boxed]
     pub async fn swap_class(
         &self,

@@ -1,7 +1,8 @@
-//! Changes how an existing version is stored, while clients use it (docs/internals/design/rewrites.md). Its id, ETag, date,
-//! tags and lock stay.
+//! Changes how an existing version is stored, while clients use it (docs/internals/design/rewrites.md). Its id, ETag, date, tags
+//! and lock stay.
 //!
-//! A new body is *staged* under a hidden upload, read back, and then *swapped* in. Rewrites, tiers and lifecycle decide when.
+//! A new body is first *staged*: stored under an internal upload that clients cannot see. It is then verified, and *swapped* in
+//! to replace the old body. The jobs for rewrites, tiering and lifecycle rules decide when that happens.
 
 mod body;
 mod copy;
@@ -11,8 +12,8 @@ pub use body::StagedBody;
 
 use ringfort_coordinator::{SwapOutcome, WriteError};
 
-/// The fixed cost of rewriting one version, for rate limiting. Its metadata writes slow clients about as much as copying this
-/// many bytes.
+/// The number of bytes that the rate limiter is charged for each rewritten version, regardless of its size. Writing a version's
+/// metadata slows clients down about as much as copying 256 KiB.
 pub const SWAP_COST_BYTES: u64 = 256 << 10;
 
 /// The result of rewriting a version.
@@ -22,7 +23,8 @@ pub enum RewriteOutcome {
     Unchanged,
     /// The version is stored in the new way.
     Rewritten,
-    /// The version is stored in the new way. But a replica is behind, so garbage collection has to delete the old body later.
+    /// The version was rewritten, but some replica has not applied the change yet. So the old body is kept, and garbage
+    /// collection deletes it later.
     OldBodyRetained,
 }
 

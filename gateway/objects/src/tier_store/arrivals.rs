@@ -1,7 +1,7 @@
-//! Tells the tiering job about new versions whose storage class is a tier, so that it can move them soon. No write waits for that
-//! job.
+//! Tells the tiering job about new versions whose storage class is a tier (a remote store), so that it can move them soon. No
+//! write waits for that job.
 //!
-//! An announcement is only a hint. The tier's scan finds the versions that a crash or a full channel has lost.
+//! An announcement is only a hint. If one is lost to a crash or a full channel, the tier's scan finds the version later.
 
 use crate::ObjectHandle;
 use ringfort_catalog::Bucket;
@@ -12,9 +12,9 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 const WAITING_MAX: usize = 4_096;
 
-/// A new version whose body is still in the cluster, and should move to the tier of its storage class.
+/// A new version whose body is still in the cluster, and should move to the tier (the remote store) of its storage class.
 pub struct Arrival {
-    /// The name of the class, and of its tier.
+    /// The name of the version's storage class, which is also the name of the tier to move it to.
     pub tier: String,
     /// The version's bucket.
     pub bucket: Bucket,
@@ -24,7 +24,8 @@ pub struct Arrival {
     pub head: ObjectHead,
 }
 
-/// A bounded channel from this process's writes to its tiering job. The channel survives a restart of the job.
+/// A bounded channel over which writes in this process announce new versions to the job that moves bodies to tiers (remote
+/// stores). The channel survives a restart of that job.
 pub struct Arrivals {
     /// The storage classes whose versions are announced. The tiering job keeps this equal to the list of tiers.
     pub classes: watch::Sender<Vec<String>>,
@@ -44,14 +45,15 @@ impl Default for Arrivals {
 }
 
 impl Arrivals {
-    /// Waits for the next arrival. Cancel-safe.
+    /// Waits for the next new version that should move to a tier. Cancel-safe.
     pub async fn next(&self) -> Option<Box<Arrival>> {
         self.receiver.lock().await.recv().await
     }
 }
 
 impl ObjectHandle<'_> {
-    /// Announces a body that was just stored in the cluster, if its class has a tier.
+    /// Tells the tiering job about a body that was just stored in the cluster, if its storage class belongs in a tier (a remote
+    /// store).
     pub fn announce_arrival(&self, head: &ObjectHead) {
         let Some(class) = labels::storage_class(&head.extensions) else {
             return;

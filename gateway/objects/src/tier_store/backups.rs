@@ -1,11 +1,11 @@
-//! Tracks which buckets need a new metadata backup because some of their bodies have been renamed in a tier. `doctor` reports
-//! them.
+//! Tracks which buckets need a new metadata backup, so that `doctor` can report them. A backup refers to each body in a tier (a
+//! remote store) by its name there, and becomes outdated when a body gets a new name.
 //!
-//! Each rename writes an unmarked record. A backup marks the record before it reads the bucket, and removes it afterwards if the
-//! mark is still there. A further rename clears the mark, and so does a body that has yet to move back to its tier. So no clock
-//! is involved.
+//! Each rename writes a reminder for the bucket. A backup marks the reminder before it reads the bucket, and removes the reminder
+//! afterwards if the mark is still there. The mark is cleared by a further rename, or if the backup finds a re-encrypted body
+//! that has yet to move back to its tier. So no clock is involved.
 //!
-//! These records are only reminders: no data is deleted or kept because of them.
+//! Reminders are only informational: no data is deleted or kept because of them.
 
 use super::TierStores;
 use ringfort_catalog::{Bucket, CatalogError};
@@ -23,7 +23,7 @@ const PAGE: usize = 1_000;
 /// A reminder that a bucket needs a new metadata backup, stored at `renamed/BUCKET/TIER`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct RenameRecord {
-    /// Whether a backup of the bucket has begun since a body was last renamed.
+    /// Whether a backup of the bucket has begun since a body last got a new name in the tier (the remote store).
     is_being_saved: bool,
 }
 
@@ -31,7 +31,8 @@ struct RenameRecord {
 ringfort_pins::pin!("tier-renamed", types: [RenameRecord]);
 
 impl TierStores {
-    /// Records that the bucket needs a new backup, if this swap outdates the name that earlier backups have for a body in a tier.
+    /// Records that the bucket needs a new metadata backup, if the change from `old` to `new` gives the body a new name in its
+    /// tier (a remote store). Earlier backups know only the old name.
     pub(crate) async fn note_swap(
         &self,
         bucket: &Bucket,
@@ -40,7 +41,8 @@ impl TierStores {
     ) -> Result<(), CatalogError> {
         let tier = match (old.tiered(), new.tiered()) {
             (Some(before), Some(after)) if before.name != after.name => after.tier,
-            // The body was re-encrypted into the cluster, and will move back to the tier under a new name.
+            // The body was fetched from its tier and re-encrypted. It is in the cluster for now, and will move back to the tier
+            // under a new name.
             (Some(before), None) if old.body.key() != new.body.key() => before.tier,
             _ => return Ok(()),
         };
@@ -51,7 +53,8 @@ impl TierStores {
             .await
     }
 
-    /// Writes a reminder with `is_being_saved` cleared, so that a backup that is already running does not remove it.
+    /// Writes a reminder that a bucket needs a new backup. `is_being_saved` is cleared, so that a backup that is already running
+    /// does not remove the reminder when it ends.
     async fn write_reminder(&self, name: String) -> Result<(), CatalogError> {
         let wanted = RenameRecord {
             is_being_saved: false,
@@ -68,7 +71,8 @@ impl TierStores {
         Err(CatalogError::Busy)
     }
 
-    /// Marks the bucket's reminders as being saved. Call this before a backup reads the bucket's first version.
+    /// Records that a backup has begun, in each reminder that says that this bucket needs one. Call this before the backup reads
+    /// the bucket's first version.
     #[boxed]
     pub async fn begin_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -81,8 +85,9 @@ impl TierStores {
         Ok(())
     }
 
-    /// Call this with the versions that a backup has read. It keeps the reminder if one of them was re-encrypted and has yet to
-    /// move back to its tier, because this backup cannot recover that version.
+    /// Checks the versions that a backup has just read. The backup cannot recover a version that was re-encrypted and has yet to
+    /// move back to its tier (a remote store). If `saved` has such a version, the reminder that the bucket needs a new backup is
+    /// kept.
     #[boxed]
     pub async fn note_saved(
         &self,
@@ -116,7 +121,8 @@ impl TierStores {
         Ok(())
     }
 
-    /// Removes the reminders that a backup has satisfied. Call this after the backup has read the bucket's last version.
+    /// Removes the reminders that this bucket needs a backup, except those written since the backup began. Call this after the
+    /// backup has read the bucket's last version.
     #[boxed]
     pub async fn end_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -128,7 +134,7 @@ impl TierStores {
         Ok(())
     }
 
-    /// The buckets that need a new backup because of moves to this tier.
+    /// Returns the buckets that need a new metadata backup, because some of their bodies have new names in `tier`.
     pub async fn unsaved_buckets(&self, tier: &str) -> Result<Vec<String>, CatalogError> {
         let names = self.renames(PREFIX).await?;
         let found = names.iter().filter_map(|name| parse(name));
@@ -136,7 +142,7 @@ impl TierStores {
         Ok(found.map(|(bucket, _)| bucket.to_owned()).collect())
     }
 
-    /// Removes the reminders of deleted buckets, which no backup would ever clear. The tier's scan calls this.
+    /// Removes the backup reminders of deleted buckets, which no backup would ever clear. The tier's scan calls this.
     #[boxed]
     pub async fn forget_removed_buckets(&self) -> Result<(), CatalogError> {
         for name in self.renames(PREFIX).await? {
@@ -151,7 +157,7 @@ impl TierStores {
         Ok(())
     }
 
-    /// Lists the names of the records with this prefix. Returns only the first page, which is enough for a reminder.
+    /// Lists the names of the backup reminders with this prefix. Returns only the first page, which is enough for a reminder.
     async fn renames(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         if !self.records_renames() {
             return Ok(Vec::new());
@@ -165,7 +171,7 @@ impl TierStores {
     }
 }
 
-/// The bucket and the tier in the name of a record.
+/// Extracts the bucket and the tier from a reminder's name, `renamed/BUCKET/TIER`.
 fn parse(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix(PREFIX)?.split_once('/')
 }

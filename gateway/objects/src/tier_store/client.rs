@@ -37,10 +37,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many concurrent reads may wait for the whole `ANSWER_TIMEOUT`. Further reads give up as soon as the store seems to hang.
 const PATIENT_READS: usize = 16;
-/// A store seems to hang if it has answered nothing for this long, or for twice its recent latency if that is longer.
+/// The shortest time without any response after which a remote store is assumed to hang. If twice the store's recent latency is
+/// longer, that applies instead.
 const SILENCE_MIN: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long to stop sending bodies to a store after it has announced that it will expire one.
+/// How long to stop sending bodies to a remote store after it has reported that one of its own lifecycle rules will delete a
+/// body.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// A client for a tier's store, built from one revision of the tier's definition.
@@ -64,7 +66,8 @@ struct StoreHealth {
     error: Option<String>,
     /// How long the slowest of the recent reads has waited for its first bytes.
     latency: Duration,
-    /// When the store last announced that it will expire or archive a body, and the error message for that.
+    /// When the remote store last reported that its lifecycle rules will delete or archive one of our bodies, and the error
+    /// message to show for that.
     expiry: Option<(Instant, String)>,
 }
 
@@ -83,9 +86,9 @@ impl StoreHealth {
 /// One of the objects in the remote store that together hold a body.
 #[derive(Clone, Copy)]
 pub enum Piece {
-    /// The run of consecutive chunks with this number.
+    /// An object that holds a run of consecutive chunks. The number is the segment's index within the body.
     Segment(usize),
-    /// The list of chunks, if it is too long for the manifest.
+    /// An object that holds the body's chunk list. It exists only if the list is too long for the version's metadata.
     List,
 }
 
@@ -121,14 +124,14 @@ impl TierStores {
         Ok(found.filter(|it| !it.definition.is_draining && it.accounts.includes(account)))
     }
 
-    /// Whether a tier exists, and is neither being recalled nor removed.
+    /// Whether the tier `name` exists and accepts new bodies, that is, it is not being emptied or removed.
     pub async fn is_open(&self, name: &str) -> Result<bool, CatalogError> {
         let found = self.client(name).await?;
         Ok(found.is_some_and(|it| !it.definition.is_draining))
     }
 
-    /// Returns a client for reading from a tier. If the lookup fails, a cached definition is good enough, because every byte is
-    /// verified.
+    /// Returns a client for reading from a tier. If the tier's current settings cannot be looked up, cached ones are good enough,
+    /// because every byte that is read gets verified.
     #[boxed]
     pub async fn readable(&self, name: &str) -> Result<Arc<TierClient>, ReadError> {
         let unavailable = |why: String| ReadError::TierUnavailable(format!("{Tier} {name} {why}"));
@@ -173,20 +176,20 @@ impl TierClient {
         &self.name
     }
 
-    /// Why the last call has failed, unless the store has answered since.
+    /// Returns the error of the last failed call to the remote store, or `None` if the store has responded since.
     pub fn last_error(&self) -> Option<String> {
         self.health.lock().error.clone()
     }
 
-    /// Returns the key prefix for everything that a cluster writes to this tier in one era. (`unsafe-recover` begins a new era.)
-    /// Nothing else is stored under that prefix.
+    /// Returns the key prefix for everything that a cluster writes to this tier in `era`, a counter that each run of
+    /// `unsafe-recover` raises. Nothing else is stored under that prefix.
     pub fn folder(&self, cluster: ClusterId, era: Era) -> String {
         let prefix = &self.definition.prefix;
         let tier = self.name();
         format!("{prefix}{cluster}/{tier}/{}/", era.0)
     }
 
-    /// The store's key for a piece of a body.
+    /// Returns the object key under which the remote store holds one segment of a body, or its chunk list.
     pub fn key_of(&self, name: RemoteName, piece: Piece) -> String {
         let folder = self.folder(name.cluster, name.era);
         let id = name.id;
@@ -240,7 +243,8 @@ impl TierClient {
         })
     }
 
-    /// Uploads an object, without retrying. Returns the expiry that the store announces for it, if any.
+    /// Uploads an object, without retrying. If the remote store reports that a lifecycle rule will delete the object, returns
+    /// that expiry notice.
     #[boxed]
     pub async fn put(&self, key: &str, payload: Payload) -> Result<Option<String>, RemoteError> {
         let mut headers = HeaderMap::new();
@@ -260,7 +264,7 @@ impl TierClient {
         Ok(expiry)
     }
 
-    /// Deletes an object, unless it is gone.
+    /// Deletes an object from the remote store. Succeeds even if it does not exist.
     #[boxed]
     pub async fn delete(&self, key: &str) -> Result<(), ReadError> {
         let deleted = if self.definition.purges_versions {
@@ -277,7 +281,8 @@ impl TierClient {
         }
     }
 
-    /// Fails if the store has announced that an object will expire. The cluster must then keep its own copy.
+    /// Fails if `expiry` is set, which means that a lifecycle rule of the remote store will delete the object. The cluster must
+    /// then keep its own copy of the body.
     pub fn check_kept(&self, expiry: Option<&str>) -> Result<(), ReadError> {
         expiry.map_or(Ok(()), |it| {
             Err(self.lifecycle_rule_error(&format!("expires the bodies ({it})")))
@@ -319,7 +324,8 @@ impl TierClient {
         ReadError::TierUnavailable(why)
     }
 
-    /// Fails quickly if the store has just announced an expiry, or if the last call has failed and it still does not answer.
+    /// Checks whether the remote store is usable, so that callers can fail early. Fails if the store recently reported that its
+    /// lifecycle rules will delete a body. Also fails if the last call failed and the store still does not respond.
     #[boxed]
     pub async fn check_answers(&self) -> Result<(), ReadError> {
         let expiry = self.health.lock().expiry.clone();
@@ -336,13 +342,14 @@ impl TierClient {
         self.note(&nothing, listed).map(drop)
     }
 
-    /// The next keys in a folder, and whether more follow.
+    /// Lists the remote store's next keys under the prefix `folder`, and returns whether more follow.
     pub async fn list(&self, folder: &str, after: &str) -> Result<(Vec<String>, bool), ReadError> {
         let listed = self.store.list_keys(&self.definition.bucket, folder, after);
         self.note(folder, listed.await)
     }
 
-    /// Looks up the sizes of `keys` in the store's listing, skipping ahead between them. Keys that are not listed are omitted.
+    /// Looks up the sizes of `keys` by listing the remote store, jumping over the stretches between the wanted keys. Keys that
+    /// the store does not list are omitted.
     #[boxed]
     pub async fn listed_sizes(
         &self,
@@ -355,7 +362,7 @@ impl TierClient {
             if *key <= after {
                 continue;
             }
-            // Skip ahead to the key without its suffix, which sorts just before all objects of that body.
+            // Keys have the form `ID.SUFFIX`. Continue the listing at `ID`, which sorts just before all objects of that body.
             let name = key.rsplit_once('.').map_or("", |(name, _)| name);
             after = after.max(name.to_owned());
 
@@ -417,7 +424,7 @@ impl TierClient {
     }
 }
 
-/// A range of one of the store's objects. Its bytes are not verified yet.
+/// A running download of a byte range from the remote store. Its bytes are not verified yet.
 pub struct Download {
     client: Arc<TierClient>,
     key: String,
@@ -427,7 +434,7 @@ pub struct Download {
 }
 
 impl Download {
-    /// Fails if the store has announced the object's expiry.
+    /// Fails if the remote store has reported that a lifecycle rule will delete this object.
     pub(super) fn check_kept(&self) -> Result<(), ReadError> {
         self.client.check_kept(self.expiry.as_deref())
     }

@@ -1,4 +1,4 @@
-//! What the catalog stores about a tier.
+//! The stored settings of a tier: a remote S3 store that holds the bodies of one storage class.
 
 use super::TierStores;
 use ringfort_catalog::{Definition, DefinitionError};
@@ -7,7 +7,7 @@ use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Where a tier is, and how it behaves.
+/// The address, credentials and options of a tier: a remote S3 store that holds the bodies of one storage class.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierDefinition {
@@ -25,9 +25,9 @@ pub struct TierDefinition {
     pub bucket: String,
     /// The prefix of all keys in the store's bucket. It is empty, or ends with a slash.
     pub prefix: String,
-    /// The store's own class for these objects.
+    /// The storage class to request from the remote store when uploading bodies to it.
     pub storage_class: Option<String>,
-    /// Whether clients must restore an object before they read it.
+    /// Whether clients must call RestoreObject before they can read an object in this tier.
     pub requires_restore: bool,
     /// Whether the tier is being emptied: it accepts no new bodies, and existing ones move back to the cluster.
     pub is_draining: bool,

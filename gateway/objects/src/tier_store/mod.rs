@@ -20,7 +20,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_http_client::HttpClient;
 use std::sync::Arc;
 
-/// This process's connections to the stores of the tiers. Cheap to clone.
+/// This process's connections to tiers, the remote stores that hold bodies. Cheap to clone.
 #[derive(Clone)]
 pub struct TierStores {
     catalog: Catalog,

@@ -1,4 +1,4 @@
-//! How a reader finds a version's body in its tier.
+//! Opens a version's body for reading when it has been moved to a tier (a remote store).
 
 use super::RemoteBody;
 use crate::ObjectHandle;
@@ -9,7 +9,7 @@ use ringfort_types::event::Cause;
 use ringfort_types::manifest::ObjectHead;
 
 impl ObjectHandle<'_> {
-    /// Opens a version's body in its tier. Returns `None` if the cluster has a copy of the body.
+    /// Opens a version's body in its tier (a remote store). Returns `None` if the cluster has a copy of the body.
     pub async fn remote_body(&self, head: &ObjectHead) -> Result<Option<RemoteBody>, ReadError> {
         let Some(body) = head.only_tiered() else {
             return Ok(None);

@@ -16,10 +16,11 @@ use ringfort_wire::seal::{matches_digest, open_chunk, open_inline};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The number of chunks in a segment, which is one object in the remote store. This is part of the stored format. At up to 256
-/// MiB, a segment needs no multipart upload, which a crash would leave behind.
+/// The number of chunks in a segment, which is one object in the remote store. This is part of the stored format. A segment has
+/// at most 256 MiB, so one PUT can upload it. That avoids multipart uploads, which a crash would leave unfinished in the store.
 pub const SEGMENT_CHUNKS: usize = 64;
-/// The most chunks in the cached chunk lists of one tier, which is about 10 MB. The newest list is cached whatever its length.
+/// The size limit for one tier's cache of chunk lists, as a total number of chunks. That amounts to about 10 MB. The newest list
+/// is cached whatever its length.
 const CACHED_CHUNKS_MAX: usize = 200_000;
 
 /// A body in a tier, with its list of chunks.
@@ -35,11 +36,12 @@ pub struct RemoteBody {
 /// Why a body is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadPurpose {
-    /// To use its content.
+    /// The body is read for its content.
     Use,
-    /// To check that it still exists. This bypasses the cache.
+    /// The body is read to check that it still exists. This bypasses the cache of chunk lists.
     Check,
-    /// To justify deleting another copy. This bypasses the cache, and fails if the store announces an expiry.
+    /// The body is read to prove that another copy of it can safely be deleted. This bypasses the cache of chunk lists, and fails
+    /// if the remote store reports that a lifecycle rule will delete the body.
     Evidence,
 }
 
@@ -50,7 +52,7 @@ impl TierStores {
         client.open_body(body, size).await
     }
 
-    /// Like [`Self::open_body`], but reads the list from the store, even if it is cached.
+    /// Like [`Self::open_body`], but reads the body's chunk list from the remote store, even if it is cached.
     pub(crate) async fn open_body_fresh(
         &self,
         body: &TieredBody,
@@ -71,7 +73,7 @@ impl TierClient {
         self.open_for(ReadPurpose::Use, body, size).await
     }
 
-    /// Like `open_body`, but reads a long list from the store even if it is cached.
+    /// Like `open_body`, but bypasses the cache if the body's chunk list is stored in the remote store.
     pub async fn open_uncached(
         self: &Arc<Self>,
         body: &TieredBody,
@@ -80,7 +82,8 @@ impl TierClient {
         self.open_for(ReadPurpose::Check, body, size).await
     }
 
-    /// Reads and verifies every byte of a body and of its list. Only then may the cluster give up its own copy.
+    /// Reads and verifies every byte of a body in the remote store, including its chunk list. The cluster may delete its own copy
+    /// of the body only after this has succeeded.
     pub async fn read_back(
         self: &Arc<Self>,
         coordinator: &Coordinator,
@@ -204,8 +207,8 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// Checks that every segment exists and is long enough. The content is not verified, so do not delete another copy on this
-    /// basis.
+    /// Checks that each remote object (segment) of the body exists and is long enough. The content is not verified, so do not
+    /// delete another copy on this basis.
     pub async fn probe(&self) -> Result<(), ReadError> {
         for number in 0..self.segments() {
             self.probe_segment(number).await?;
@@ -213,7 +216,8 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// Probes the segment that holds chunk `index`. Returns the index of the first chunk after that segment.
+    /// Checks that the remote object (segment) with chunk `index` exists and is long enough. Returns the index of the first chunk
+    /// after that segment.
     pub(crate) async fn probe_from(&self, index: usize) -> Result<usize, ReadError> {
         let number = index / SEGMENT_CHUNKS;
         self.probe_segment(number).await?;
@@ -225,7 +229,7 @@ impl RemoteBody {
         self.list.chunks.len().div_ceil(SEGMENT_CHUNKS)
     }
 
-    /// The store's key and the length of each segment.
+    /// Returns the key and the length of each remote object (segment) that holds a part of the body.
     pub fn segment_sizes(&self) -> Vec<(String, u64)> {
         let segments = self.list.chunks.chunks(SEGMENT_CHUNKS).enumerate();
         let key = |number| self.client.key_of(self.name, Piece::Segment(number));
@@ -245,7 +249,7 @@ impl RemoteBody {
         start..self.list.chunks.len().min(start + SEGMENT_CHUNKS)
     }
 
-    /// Where a chunk begins in its segment.
+    /// Returns the byte offset of chunk `index` within the remote object (segment) that holds it.
     fn offset_of(&self, index: usize) -> u64 {
         stored_len(&self.list.chunks[index - index % SEGMENT_CHUNKS..index])
     }
@@ -311,7 +315,8 @@ impl FrameReader {
         Err(ReadError::Corrupt("a range is beyond its body".to_owned()))
     }
 
-    /// Returns the offset in the current segment at which the last wanted frame ends.
+    /// Returns the offset up to which the current remote object (segment) must be downloaded. Data is decrypted in whole frames,
+    /// so this is the end of the last frame there that holds requested bytes.
     fn end_in_segment(&self) -> u64 {
         let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
         let mut end = self.body.offset_of(self.index);
@@ -358,7 +363,7 @@ impl ChunkReader {
     }
 }
 
-/// The length of these chunks in a segment.
+/// Returns the total size of these chunks as they are stored in the remote store.
 pub fn stored_len(chunks: &[ChunkRef]) -> u64 {
     chunks.iter().map(|it| u64::from(it.len)).sum()
 }

@@ -1,10 +1,10 @@
-//! Checks that every version can be read, going from objects to their chunks. A scrub cannot do that: it reads only what the
+//! Checks that every version can be read, going from objects to their chunks. A disk scrub cannot do that: it reads only what the
 //! disks hold, so it never notices a chunk that is gone from all of them.
 //!
 //! Every version that exists for the whole run is checked, and findings go to the damage log. The caller keeps the cursor, so any
 //! process can handle a page, and a page may end in the middle of a large object.
 //!
-//! Open uploads are not checked. Nor is the number of a chunk's replicas, which is the job of sweeps.
+//! Open uploads are not checked. Nor does this check that each chunk has enough replicas; the repair sweeps do that.
 
 pub(crate) mod version;
 
@@ -29,14 +29,14 @@ use version::{CheckError, CheckOutcome, Depth, VersionChecker, VersionToCheck};
 /// Versions up to this size are checked several at a time.
 const SMALL_BYTES: u64 = 1 << 20;
 const SMALL_AT_ONCE: usize = 32;
-/// A page of the scheduled verification is small, so that its load is even.
+/// The number of versions per page in the scheduled verification. It is small, to spread the load evenly over time.
 const SCHEDULED_PAGE: usize = 128;
 const SCHEDULED_BUDGET: Duration = Duration::from_millis(500);
 
 /// Why a page could not be checked.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// The cursor is not one that a page has returned.
+    /// The cursor is invalid: it did not come from a previous page.
     #[error("the cursor is not valid: send the `next` of the previous page, or none")]
     Cursor,
     /// The named bucket does not exist, or the buckets cannot be listed.
@@ -93,7 +93,8 @@ pub async fn verify_page(
     scan_page(objects, request, depth, budget).await
 }
 
-/// Checks one page for the scheduled verification. Bodies in tiers are skipped, because each tier has its own scan.
+/// Checks one page for the scheduled verification. Bodies in tiers (remote stores) are skipped, because each tier has its own
+/// scan.
 pub(crate) async fn scheduled_page(
     objects: &Objects,
     cursor: Option<String>,
@@ -157,14 +158,14 @@ async fn scan_page(
     })
 }
 
-/// A page in progress. The report covers exactly what lies before the cursor, also after an error.
+/// The state of verifying one page. `report` always covers exactly the versions before `cursor`, even after an error.
 struct Scan {
     cursor: Cursor,
     report: VerifyReport,
 }
 
 impl Scan {
-    /// Returns whether the bucket has more to check.
+    /// Checks the bucket's next versions for about `budget`. Returns whether the bucket has more to check.
     async fn run(
         &mut self,
         objects: &Objects,
@@ -272,7 +273,7 @@ impl Scan {
         self.report.unreadable.push(version);
     }
 
-    /// Counts a version as checked, and returns its entry for a list of the report.
+    /// Counts a faulty version as checked, and returns a description of it for the caller to add to the report.
     fn count_faulty(&mut self, to_check: &VersionToCheck, reason: String) -> UnreadableVersion {
         let id = VersionId::of(to_check.version, to_check.original_id.as_deref());
         self.report.versions += 1;
@@ -297,7 +298,8 @@ fn suspicion(
         Ok(_) => return None,
         Err(failure) => match failure.error {
             ReadError::Corrupt(_) => failure.chunk,
-            // A scheduled pass moves on regardless, so log the version to have it checked later.
+            // Too few replicas responded. The scheduled verification does not retry, so report the version as suspect, and the
+            // damage log will recheck it later.
             ReadError::NotEnoughReplicas(_) if checker.depth == Depth::Local => None,
             _ => return None,
         },

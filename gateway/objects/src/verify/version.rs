@@ -1,5 +1,5 @@
-//! Reads one version back. A failure counts only if the version is still there afterwards, because a deletion takes its chunks
-//! with it.
+//! Checks that one version is readable. A failed read counts as damage only if the version still exists afterwards, because a
+//! concurrent deletion also removes its chunks.
 
 use crate::tier_store::TierStores;
 use futures_util::TryStreamExt as _;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 const CHUNKS_AT_ONCE: usize = 4;
 const LOOKUPS_AT_ONCE: usize = 16 * CHUNKS_AT_ONCE;
-/// Parity is checked on a sample of a version's chunks: the first, and then one in this many.
+/// The sampling interval for checking erasure-coding parity: a version's first chunk is checked, and then every 16th.
 const PARITY_SAMPLE_EVERY: usize = 16;
 
 /// A version to check.
@@ -28,7 +28,7 @@ pub(crate) struct VersionToCheck {
     pub(crate) key: ObjectKey,
     pub(crate) version: Version,
     pub(crate) original_id: Option<String>,
-    /// Earlier pages have read the chunks before this one.
+    /// The index of the chunk to start at. Earlier pages have already checked the chunks before it.
     pub(crate) first_chunk: usize,
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum CheckOutcome {
     },
 }
 
-/// Why a version was not read.
+/// Why a version could not be read.
 #[derive(Debug)]
 pub(crate) struct CheckError {
     pub(crate) error: ReadError,
@@ -66,10 +66,10 @@ impl From<ReadError> for CheckError {
 pub(crate) enum Depth {
     /// The whole body.
     Full,
-    /// One byte of each chunk, or of each segment in a tier. For an erasure-coded chunk, one byte of as many fragments as
-    /// decoding needs.
+    /// Reads one byte of each chunk, or of each remote object if the body is in a tier. For an erasure-coded chunk, reads one
+    /// byte from each of as many fragments as decoding would need.
     Quick,
-    /// Like `Quick`, but skips tiers, and does not read chunks that the disks' indexes list as present.
+    /// Like `Quick`, but skips bodies in tiers (remote stores), and does not read chunks that the disks' indexes list as present.
     Local,
     /// One whole chunk, named by its own id or by that of one of its fragments.
     Chunk(ChunkId),
@@ -80,7 +80,8 @@ pub(crate) enum Depth {
 struct VersionLocation {
     row: RowKey,
     body: BodyPlace,
-    /// Set if a tier has the body. A restored copy of it is temporary, and not checked.
+    /// The body's location in a tier (a remote store), if it has moved there. A local copy made by RestoreObject is temporary,
+    /// and is not checked.
     remote: Option<TieredBody>,
     size: u64,
 }
@@ -91,12 +92,12 @@ pub(crate) struct VersionChecker<'a> {
     pub(crate) tiers: &'a TierStores,
     pub(crate) bucket: BucketRef,
     pub(crate) depth: Depth,
-    /// How long a check keeps starting new reads.
+    /// The time after which a check starts no further reads.
     pub(crate) budget: Duration,
 }
 
-/// The outcome for a version that moved during its check, for example from the key's row to a row of its own. The next page
-/// checks it again from the start.
+/// The outcome for a version whose storage location changed during its check. For example, the newest version moves to a row of
+/// its own when a newer one is written. The next page checks the version again from the start.
 const MOVED: CheckOutcome = CheckOutcome::Read {
     bytes: 0,
     parity_samples: 0,
@@ -191,7 +192,7 @@ impl VersionChecker<'_> {
         to_check: &VersionToCheck,
         stored: &VersionLocation,
     ) -> Result<CheckOutcome, ReadError> {
-        // A quick check skips an inline body. It is stored in the same record as the metadata, so it cannot be missing.
+        // A quick check skips an inline body. It is stored together with the metadata, so it cannot be missing.
         if !self.is_quick() && !holds(&self.read_state(&stored.row, true).await?, to_check) {
             return Ok(MOVED);
         }
@@ -357,7 +358,7 @@ mod tests {
         for (catalog, is_named) in [
             (node.catalog_with_keys(&[1, 2]), false),
             (node.catalog_with_keys(&[2]), true),
-            // A storage node need not have the key file.
+            // A process without any key file, such as a storage node, must not report the version as undecryptable.
             (node.catalog(), false),
         ] {
             let checker = VersionChecker {
