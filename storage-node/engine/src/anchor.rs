@@ -1,6 +1,9 @@
-//! The anchor: a small file that tells a restarted disk two things. The *known-synced position* is the point up to which the log
-//! is certainly durable. The *promise horizon* is an upper bound on the timestamps of the Paxos ballots that this disk has
-//! promised. Promises are kept only in memory, so after a restart the disk refuses every ballot up to the horizon.
+//! The anchor is a small file that stores two values for the next start.
+//!
+//! The *known-synced position* is the point up to which the log is certainly durable.
+//!
+//! The *promise horizon* is an upper bound on the timestamps of the Paxos ballots that this disk has promised. Promises are kept
+//! only in memory, so after a restart the disk refuses every ballot up to the horizon.
 //!
 //! ```text
 //! anchor := slot at 0 ‖ zeros ‖ slot at 4096 ‖ zeros     (8192 bytes)
@@ -14,9 +17,10 @@
 //!           76  4  crc32c of the bytes before
 //! ```
 //!
-//! If both slots are damaged, the disk's promises are unknown, so it must not vote as the same replica again. One bad slot loses
-//! nothing: a horizon is neither used for promises nor reported until both slots hold it, and a segment is not deleted while a
-//! slot points into it.
+//! Damage to one slot is harmless, because of two rules. A new horizon is used or reported only after both slots hold it. A
+//! segment is deleted only when neither slot points into it.
+//!
+//! If both slots are damaged, the disk's promises are unknown. The disk must then not vote as the same replica again.
 
 use super::segment::location::Position;
 use super::segment::record_format::FieldReader;

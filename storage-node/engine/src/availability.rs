@@ -36,7 +36,7 @@ impl Engine {
         is_failing && store.index.place().is_moved
     }
 
-    /// Awaits `work`, but drops it when the disk is unavailable, and returns the reason instead.
+    /// Awaits `work`. If the disk is or becomes unavailable first, cancels `work` and returns why the disk is unavailable.
     pub async fn while_available<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         tokio::select! {
             biased;

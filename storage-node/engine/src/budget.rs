@@ -97,9 +97,12 @@ impl Budget {
         self.is_lifted.store(is_lifted, Relaxed);
     }
 
-    /// Charges a disk call to the calling job's account. The cost is the estimated time for one seek plus the transfer of
-    /// `bytes`, so that the job does not pay for waiting behind clients. The cost never exceeds `took`, the call's real duration,
-    /// because the page cache may have served the call.
+    /// Charges a disk call to the calling job's account.
+    ///
+    /// The cost is an estimate: the time for one seek, plus the time to transfer `bytes`. The measured duration, `took`, would be
+    /// unfair, because it includes waiting behind clients.
+    ///
+    /// If `took` is less than the estimate, the job pays only `took`. The page cache may have served such a call.
     pub(crate) fn charge(&self, bytes: u64, took: Duration) {
         let account = Account::current().filter(|_| !self.is_lifted.load(Relaxed));
         let Some((account, percent)) = account else {
@@ -111,7 +114,7 @@ impl Budget {
         let now = Instant::now();
         let mut shares = self.spent.lock();
         let spent = &mut shares[account.share as usize];
-        // Measure from the start of the call, so that its own duration counts towards the job's pause.
+        // The job's pause begins when the disk call began, not now. The time spent in the call thus counts as part of the pause.
         let began = now.checked_sub(took).unwrap_or(now);
         let until = spent.unwrap_or(began).max(began) + cost * 100 / percent;
         *spent = Some(until.min(now + DEBT_MAX));

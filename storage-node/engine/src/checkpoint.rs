@@ -28,13 +28,17 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const OVERRUN: usize = 4;
 /// A disk that has been almost idle for this long writes a checkpoint, which shortens the replay after a power loss.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
-/// A disk counts as idle if fewer than this many index entries change. The limit is not zero because background jobs keep
-/// renewing their leases, which changes a few entries even without clients.
+/// A disk counts as idle if fewer than this many index entries change within `IDLE_AFTER`. A few entries change even without
+/// clients, because background jobs keep renewing their leases.
 const FEW_CHANGES: usize = 32;
-/// A checkpoint is due after this many changes if replaying each of them after a crash would cost a seek.
+/// The number of changes that triggers a checkpoint if the index is large and on a spinning disk. There, replaying the log after
+/// a crash costs one seek per change.
 const SEEKING_CHANGES_MAX: usize = 10_000;
-/// A checkpoint is also due once the log has grown by as many bytes as the disk has free, so that it is written while it still
-/// fits. This constant is the minimum growth for that rule, so that an almost full disk does not write checkpoints constantly.
+/// The minimum number of bytes by which the log must grow before low disk space triggers a checkpoint.
+///
+/// A checkpoint needs space, so it must be written before the disk fills up. One is therefore due when the log's growth since the
+/// last checkpoint reaches the remaining free space. Without this minimum, an almost full disk would write checkpoints
+/// constantly.
 const LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The snapshot of changes that a checkpoint writes.
@@ -239,7 +243,8 @@ impl Checkpointer {
             written = store.index.write(&changes);
         }
         if written == Err(IndexError::Full) && store.index.place().is_moved {
-            // Compaction frees no space on the index's own device, so report an error that an operator will see.
+            // The index is on a separate device, where compaction cannot free any space. So replace `Full` with an error that
+            // asks the operator to act.
             let why = "the file system of --index-dir is full: free some space there";
             written = Err(IndexError::Transient(why.to_owned()));
         }
@@ -277,8 +282,11 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Sets the in-memory table of changes aside for a checkpoint, and starts an empty one. The snapshot also includes the
-    /// matching metadata: values such as partitions' epochs, and the checksums, segment sizes and usage totals.
+    /// Returns a snapshot of everything that the next checkpoint must write. Freezes the in-memory table of changes for that
+    /// purpose, and starts an empty table for new writes.
+    ///
+    /// The snapshot also holds the metadata of the same moment, such as partitions' epochs and checksums, segment sizes and usage
+    /// totals.
     pub(super) fn freeze(&self, is_rebuilding: bool) -> CheckpointSnapshot {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
@@ -324,8 +332,8 @@ impl Checkpointer {
                 removal_bytes: segment.removal_bytes,
                 first_sequence: segment.file.first_sequence,
             }),
-            // If the segment's file was missing at startup, index entries may still point into it, so keep listing it, as empty.
-            // A segment that compaction has deleted is dropped from the list.
+            // The segment has no file. If compaction deleted the file, remove the segment from the index. If the file was missing
+            // at startup, keep an empty entry, because rows or chunks may still point into the segment.
             None => self
                 .store
                 .gone

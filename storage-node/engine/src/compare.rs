@@ -1,9 +1,9 @@
-//! Lets replicas compare their contents. Each partition's keys are hashed into 32 *leaves*, each with a checksum (its *sum*).
-//! Replicas compare the sums first, and then the rows and chunks of the leaves that differ.
+//! Lets replicas compare their contents. Each partition's keys are divided by hash into 32 groups, called *leaves*. Each leaf has
+//! a checksum, which is kept in memory. Replicas first compare the checksums, and then the rows and chunks of the leaves that
+//! differ.
 //!
-//! Sums are read from memory. The rows of a few leaves are found through a secondary index that lists the keys of each leaf
-//! (`leaves.rs`). For many leaves, or if the lists are not built yet, the whole index is scanned in key order, a bounded piece at
-//! a time.
+//! If few leaves differ, their keys are read from the index's per-leaf lists (`leaves.rs`). If many differ, or the lists are not
+//! built yet, the whole index is scanned in key order, in small steps.
 
 use super::index::digest::{Digest, leaf, term};
 use super::index::lists::ListKind;
@@ -160,8 +160,8 @@ impl Engine {
         })
     }
 
-    /// The fast path of [`Engine::scan_row_leaves`]: reads each wanted leaf (hash bucket) from a secondary index instead of
-    /// scanning all rows. Returns `None` if too many leaves are wanted, or that index is not fully built.
+    /// The fast path of [`Engine::scan_row_leaves`]. Instead of scanning all rows, it reads the index's list of keys for each
+    /// wanted leaf. Returns `None` if too many leaves are wanted, or if the lists are incomplete.
     fn seek_rows(
         &self,
         wanted: &LeafMasks,
@@ -202,15 +202,19 @@ impl Engine {
         Ok(Some(ScanBatch { found, examined }))
     }
 
-    /// Returns `wanted` without the leaves (hash buckets of keys) that are empty on this disk. This saves many lookups: a new
-    /// replica asks for every leaf of its partitions, but most partitions may hold no rows, because an S3 bucket uses only 16 of
-    /// them by default.
+    /// Returns those of the `wanted` leaves that hold any keys on this disk. A leaf is a subset of a partition's keys, chosen by
+    /// hash.
+    ///
+    /// Skipping empty leaves saves many lookups when a new replica asks for everything. Most partitions may have no rows, because
+    /// a bucket uses only 16 partitions by default.
     fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         self.inner.store.state.read().digests.occupied(wanted, tree)
     }
 
-    /// Whether so few leaves (hash buckets of keys) are wanted that looking each one up beats a full scan. Only non-empty
-    /// partitions count towards the cost of that scan: chunks spread over all partitions, but rows perhaps over only 16.
+    /// Whether looking up the `wanted` leaves one by one is cheaper than scanning the whole index.
+    ///
+    /// The scan's cost is estimated from the number of non-empty partitions. That number can be small: rows may occupy only 16
+    /// partitions, whereas chunks spread over all of them.
     fn are_few(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> bool {
         let state = self.inner.store.state.read();
         let all = state.digests.partitions().map(|it| (it, u32::MAX));

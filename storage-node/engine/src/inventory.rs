@@ -1,12 +1,14 @@
-//! The inventory: a small file that says which segments a disk needs and which index it trusts, even if the index is lost. It
-//! exists from feature level 5.
+//! The inventory is a small file that lists the segments that a disk needs, and identifies the disk's index. It provides this
+//! information even if the index is lost. Disks have an inventory from feature level 5.
 //!
 //! ```text
 //! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ zeros to a whole page
 //! ```
 //!
-//! The inventory is written at each start, and before a segment is deleted. Its two copies are overwritten in turn, which needs
-//! no free space. Nothing relies on a change before both copies have it, so a reader may use either.
+//! The inventory is written at each start, and before a segment is deleted. It has two copies, which are overwritten in place,
+//! one after the other. An update therefore needs no free space.
+//!
+//! A reader may use either copy, because the engine acts on an update only after both copies are written.
 
 use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
@@ -25,18 +27,23 @@ const MAGIC: [u8; 8] = *b"RFINVEN1";
 pub(crate) struct Inventory {
     /// The oldest checkpoint from which the current log can still be replayed.
     pub(crate) oldest: Stamp,
-    /// The random id that was chosen when the disk was last opened. An index whose checkpoint is newer than `oldest` is trusted
-    /// only if it carries this id. Otherwise it may belong to a clone of the disk.
+    /// The random id that was chosen when the disk was last opened.
+    ///
+    /// A checkpoint newer than `oldest` is trusted only if it carries this id. A checkpoint with another id may have been written
+    /// by a clone of the disk.
     pub(crate) run: [u8; 16],
-    /// Whether the index belongs in a separate folder. An index file that is still on the data disk takes precedence.
+    /// Whether the index has been moved from the data disk to a separate folder. If the data disk has an index file anyway, that
+    /// file is used.
     pub(crate) is_index_moved: bool,
-    /// The segments with live records, plus the newest segment. Any segment created after these is needed too. The list is empty
-    /// between loading a backup and the next start.
+    /// The segments that the disk needed when the inventory was written: those with live records, and the newest one. Segments
+    /// created since then are needed too, although they are not listed.
+    ///
+    /// After a backup has been loaded, the list is empty until the next start.
     pub(crate) segments: Vec<u64>,
 }
 
-/// Checks that an index, identified by its last `checkpoint`, belongs to this disk and is recent enough. Returns the reason if it
-/// is not usable, and `None` if it is.
+/// Returns the reason why an index must not be used, or `None` if the index is usable. A usable index belongs to `disk` and is
+/// recent enough. `checkpoint` is the index's last checkpoint.
 pub(crate) fn mismatch(
     checkpoint: &CheckpointFacts,
     disk: DiskId,

@@ -44,9 +44,11 @@ impl LeafBatch {
     }
 }
 
-/// Whether looking up the `wanted` leaves (hash buckets of keys) one by one costs at most half as much as scanning all leaves.
-/// The estimate assumes one seek per leaf for every thousand entries returned, and that a seek costs as much as reading eight
-/// entries.
+/// Whether so few leaves are `wanted` that they should be looked up one by one. That is the case if the lookups cost at most half
+/// as much as a full scan.
+///
+/// The estimate assumes that results come in pages of a thousand entries, and that each page needs one seek per wanted leaf. A
+/// seek is assumed to cost as much as reading eight entries.
 pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
     let wanted = wanted.values().map(|mask| u64::from(mask.count_ones()));
     let wanted = wanted.sum::<u64>();
@@ -55,8 +57,11 @@ pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
 }
 
 impl Store {
-    /// Returns up to `limit` entries of the `wanted` leaves (hash buckets of keys), in key order. Examines at most `examine` of
-    /// the changes since the last checkpoint. Returns `None` if the index's lists are not built yet.
+    /// Returns up to `limit` entries of the `wanted` leaves, in key order. A leaf is a subset of a partition's keys, chosen by
+    /// hash.
+    ///
+    /// The entries come from the index's per-leaf lists, merged with at most `examine` changes from memory. Returns `None` if the
+    /// lists are not built yet.
     pub(super) fn in_leaves(
         &self,
         kind: ListKind,

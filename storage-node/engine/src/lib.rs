@@ -260,8 +260,10 @@ impl Engine {
         self.inner.store.state.read().fact_changes
     }
 
-    /// Returns the epoch up to which this disk's membership of a partition is void, for example because the disk lost data. The
-    /// disk may vote there only if it has joined at a later epoch. Returns `None` if no membership was ever voided.
+    /// Returns the latest epoch for which this disk's replica of `partition` was marked as lost, or `None` if it never was. A
+    /// replica is marked when it loses data, for example.
+    ///
+    /// To vote in the partition, the disk must have joined it at a later epoch.
     #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
@@ -347,8 +349,10 @@ impl Engine {
         self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
     }
 
-    /// Returns the free bytes at the last check by the writer, compaction or the probe. A link (a chunk that shares another's
-    /// bytes) counts at full size, so the file system may show more.
+    /// Returns the disk's free bytes, as last measured by the writer, compaction or the probe.
+    ///
+    /// The file system may report more free space. The engine counts every chunk at full size, even a chunk that shares another
+    /// chunk's bytes.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.inner.store.unclaimed_bytes()
@@ -441,8 +445,8 @@ impl Engine {
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.
     pub async fn list_once(&self) -> Result<bool, EngineError> {
-        // Require twice the reserve to be free. The index drops its secondary lists when the disk is full, so without this margin
-        // a nearly full disk would drop and rebuild them over and over.
+        // Rebuild the index's secondary lists only if the free space is at least twice the reserve. The lists are dropped when
+        // the free space falls below the reserve. Without a margin, a nearly full disk would keep dropping and rebuilding them.
         let wanted = self.reserve_bytes().saturating_mul(2);
         self.on_a_thread(move |inner| {
             let has_room = inner.store.has_room_for_lists(wanted);
@@ -476,7 +480,8 @@ impl Engine {
         .await
     }
 
-    /// Makes compaction reclaim garbage now. By default, if clients only overwrite data, compaction waits until space runs short.
+    /// Asks compaction to reclaim garbage now. Normally, while the amount of live data stays steady, compaction waits until space
+    /// runs short.
     pub fn want_room(&self) {
         self.inner.reclaimer.want_room();
     }

@@ -22,8 +22,10 @@ pub(super) struct Limits {
     reads: Arc<Semaphore>,
     scans: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
-    /// How many index reads may wait on other threads at once. This is twice the limit of `lookups`, to leave room for
-    /// synchronous callers, which cannot wait for a permit.
+    /// The maximum number of index reads that may be waiting for the disk on other threads.
+    ///
+    /// The value is twice the number of `lookups` permits. The extra half is for synchronous callers, which cannot wait for a
+    /// permit.
     offloaded_max: usize,
     upkeep: Arc<Semaphore>,
     pub(super) horizon: Arc<Semaphore>,

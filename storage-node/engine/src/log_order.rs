@@ -1,14 +1,16 @@
-//! Helps another disk to copy data from this one with few seeks. This module tells it where records lie, so that it can request
-//! them in log order, and prefetches neighbouring records together.
+//! Helps a peer to copy data from this disk with few seeks. The peer first asks where the records lie, and then requests them in
+//! log order. Neighbouring records are prefetched together.
 
 use crate::segment::location::{BodyExtent, Position};
 use crate::{Engine, EngineError, StoredRow};
 use ringfort_wire::message::RecordName;
 
 impl Engine {
-    /// Returns a sort key for each of `records`, such that reading them in that order follows the log. The result is shorter than
-    /// `records` if time runs out. The key is zero if there is nothing to read: the record is absent, is a row without a body, or
-    /// is a chunk in a damaged or missing segment.
+    /// Returns the log position of each of `records`, as a number to sort by. If time runs out, the result covers only the first
+    /// records.
+    ///
+    /// The number is zero if there is nothing to read. That applies to an absent record, a row without a body, and a chunk in a
+    /// damaged or missing segment.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.

@@ -31,22 +31,23 @@ pub enum RowLookup {
 }
 
 impl Engine {
-    /// Looks up a row, which may mean waiting for the disk. A concurrent write can make the result stale. So take the lock that
-    /// excludes such writes afterwards, and pass the result to [`Engine::row_now`], which checks for changes without reading the
-    /// disk.
+    /// Looks up a row. This may wait for the disk, so call it before taking the lock that guards the row.
+    ///
+    /// A concurrent write can make the result stale. Once the lock is held, pass the result to [`Engine::row_now`]. That method
+    /// checks for such a write without reading the disk.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
         let store = &self.inner.store;
         let at = index_key(key);
-        // Read the number of checkpoints before the file. A concurrent checkpoint can then cause a needless second lookup, but
-        // cannot make a stale row look current.
+        // Read the checkpoint counter first, and the index file second. If a checkpoint finishes in between, the caller at worst
+        // repeats the lookup. In the opposite order, a stale row could look current.
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             RowSource::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
-            // Compaction may delete the row's segment between these two lookups. That is harmless: compaction moves the row
-            // first, which counts as a change, so `row_now` will not return this stale result.
+            // Read the row from the index file, and then look up its segment. Compaction may move the row and delete the segment
+            // in between. That is harmless: `row_now` treats the move like a write, and discards this result.
             RowSource::Below => self
                 .in_place(|| store.reading(|| store.index.row(at.0, &at.1)))?
                 .map(|row| {

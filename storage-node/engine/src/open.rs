@@ -75,8 +75,8 @@ impl Engine {
         Self::open(disk, options).map(|(engine, _)| engine)
     }
 
-    /// Whether the folder holds a disk, or the remains of one: then it must be opened, never recreated. Unrelated files do not
-    /// count. Blocks.
+    /// Whether the folder holds a Ringfort disk, even a damaged one. If so, the caller must open that disk rather than create a
+    /// new one. Unrelated files are ignored. Blocks.
     ///
     /// # Errors
     /// `Io` if a system call fails.

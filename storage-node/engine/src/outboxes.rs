@@ -9,8 +9,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 impl Engine {
-    /// Returns up to `limit` keys that may have unpublished events, in order, starting at `from`. A shorter result means that
-    /// there are no more. It may include keys whose events were published since the last checkpoint. Blocks.
+    /// Returns up to `limit` keys that may have unpublished events, in order, starting at `from`. If fewer than `limit` keys are
+    /// returned, there are no more. Blocks.
+    ///
+    /// After a key's events have been published, the key may still be returned until the next checkpoint.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.

@@ -104,8 +104,9 @@ impl PinSlot {
         self.status.lock().filter(|it| it.state == PinState::Held)
     }
 
-    /// Returns a guard that keeps a backup from pinning the segments while compaction unlinks one of them. Fails if they are
-    /// already pinned, which happens when a backup begins in the middle of a compaction step.
+    /// Returns a guard that stops backups from pinning the segments. Compaction holds the guard while it deletes a segment.
+    ///
+    /// Fails if the segments are already pinned. That happens when a backup begins in the middle of a compaction step.
     pub(crate) fn exclude(&self) -> Result<MutexGuard<'_, ()>, EngineError> {
         let changing = self.changing.lock();
         match self.held() {

@@ -1,9 +1,9 @@
-//! The log's write queue. It holds mutations in the order of their submission, and the live records that compaction is copying
-//! out of old segments.
+//! The log's write queue. It holds new mutations, and the live records that compaction is copying out of old segments.
 //!
-//! The only exception to that order is that rows may overtake large chunks. Nothing else may be reordered. A record that raises a
-//! partition's epoch or a bucket's generation shuts out older writes, so it must reach the log after every write that was
-//! admitted before it.
+//! Mutations are written in the order of their submission. This matters for a record that raises a partition's epoch or a
+//! bucket's generation. Such a record shuts out older writes, so all writes that were already admitted must reach the log first.
+//!
+//! There is one exception to the order: rows may overtake large chunks.
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
@@ -84,7 +84,8 @@ struct QueueState {
     has_moved: bool,
     passed_bytes: u64,
     next_chunk_by: Option<Instant>,
-    /// The length that the queue will have once every client of the last commit has sent its next row.
+    /// The queue length that the writer waits for before it commits rows. The writer expects one more row from each client that
+    /// the last commit acknowledged.
     rows_expected: usize,
     rows_expected_by: Option<Instant>,
 }
@@ -197,11 +198,10 @@ impl WriteQueue {
         }
     }
 
-    /// Removes and returns the next item, if `fits` accepts it.
+    /// Removes and returns the next record, if `fits` accepts it. Compaction's copies of old records come before new writes.
     ///
-    /// Records that compaction is copying are returned before new writes. The writer asks the index whether such a record is
-    /// still live, and the index reflects only finished commits. If a newer write of the same key came earlier in the same
-    /// commit, that check would miss it.
+    /// The order matters because the writer asks the index whether a copy is still current. Suppose that a new write of the same
+    /// key came first in the same commit. The index shows only finished commits, so the outdated copy would pass that check.
     pub(crate) fn pop_if(&self, fits: impl FnOnce(&QueuedRecord) -> bool) -> Option<QueuedRecord> {
         let mut waiting = self.waiting.lock();
         let from_copies = !waiting.copies.is_empty();
@@ -222,8 +222,10 @@ impl WriteQueue {
         Some(item)
     }
 
-    /// Blocks until there is work, the queue stops, or `quiet_after` passes without work. If more records are expected, it also
-    /// waits briefly for those. Large chunks wait for more only if `stream` is set.
+    /// Blocks until a record is queued, the queue stops, or `quiet_after` has passed.
+    ///
+    /// Once a record is queued, the call may wait briefly for further records, so that they share one sync. `stream` limits the
+    /// wait for further large chunks. If `stream` is `None`, the call does not wait for further chunks.
     pub fn wait(&self, quiet_after: Option<Duration>, stream: Option<StreamWait>) -> Wakeup {
         let mut waiting = self.waiting.lock();
         loop {

@@ -201,9 +201,10 @@ impl Engine {
         Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
     }
 
-    /// Returns the ids under which this disk stores data of `chunk`. For an erasure-coded chunk, each fragment and any whole copy
-    /// has its own id, and this returns those that are here. For any other chunk, it returns just `chunk`, without checking that
-    /// it is stored here.
+    /// Returns the ids of the pieces of `chunk` that this disk stores. A piece of an erasure-coded chunk is either a fragment or
+    /// a whole copy, and each piece has its own id.
+    ///
+    /// If the chunk is not erasure-coded, returns just `chunk`, without checking that the disk stores it.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -354,11 +355,13 @@ impl Inner {
     }
 }
 
-/// Returns how many bytes earlier a long read should start, so that it continues where the previous one ended and needs no seek.
-/// `reached` is the end of the previous read, and this function updates it.
+/// Returns the size of the gap between the previous read and a new read at `from`. The caller reads the gap too, which avoids a
+/// seek. Returns 0 if the gap is large or the new read is short.
 ///
-/// Requests for neighbouring fragments often arrive out of order, and reading through a fragment costs about as much as seeking
-/// past it.
+/// `reached` is the position where the previous read ended. This function updates it.
+///
+/// Small gaps are common, because requests for neighbouring fragments often arrive out of order. Reading one extra fragment costs
+/// about as much as a seek.
 fn bridge(reached: &mut Position, segment: u64, from: u64, len: u64) -> u64 {
     const GAP_BYTES_MAX: u64 = 2100 << 10;
     if len < GAP_BYTES_MAX / 4 {

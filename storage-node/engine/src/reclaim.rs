@@ -39,13 +39,15 @@ use std::sync::atomic::Ordering;
 use threshold::{Garbage, GarbageThreshold, LiveLevel};
 use tokio::sync::oneshot;
 
-/// If the records that remove rows or chunks exceed this percentage of the log, the oldest segment is compacted. Such a record
-/// can be dropped only once all older segments are gone.
+/// The percentage of the log that removal records may take up before the oldest segment is compacted. A removal record marks a
+/// row or chunk as deleted, and must be kept until all older segments are gone.
 const REMOVALS_PERCENT: u64 = 5;
 /// How many bytes of live records compaction queues for copying before it waits for the log's writer.
 const COPY_AT_ONCE: u64 = 4 << 20;
-/// How many live records compaction queues for copying before it waits for the log's writer. The count needs its own limit
-/// because a small record takes several times its size in memory, and clients' writes wait behind all these records.
+/// The maximum number of records that compaction queues before it waits for the log's writer.
+///
+/// A limit in bytes is not enough, because a small record takes several times its size in memory. Clients' writes also have to
+/// wait behind all the queued records.
 const COPIES_AT_ONCE_MAX: usize = 1_024;
 /// The maximum number of segments that compaction has emptied but not yet deleted. Deleting a segment needs a checkpoint first,
 /// so several wait to share one.
@@ -55,8 +57,10 @@ const EMPTIED_MAX: u64 = 8;
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
-    /// Before `work` begins, each link (a chunk that shares bytes stored in this segment) gets its own copy of the bytes. This is
-    /// the last link that has been handled, or `None` once all have been.
+    /// The last link that compaction has processed, or `None` once all links are done.
+    ///
+    /// A link is a chunk that shares another chunk's bytes. Before `work` begins, each link into this segment gets its own copy
+    /// of those bytes.
     links: Option<LinkKey>,
     work: CompactionStage,
 }
@@ -66,8 +70,8 @@ struct Cursor {
 enum CompactionStage {
     /// Copy the segment's live records to the end of the log, starting at this offset.
     Copy(u64),
-    /// The segment has unreadable bytes, which may have been records that removed rows. Scan the older segments from this
-    /// position, and write a new removal for each deleted row that they still hold.
+    /// Write removal records again, because the segment has unreadable bytes that may have held some. This stage scans the older
+    /// segments, starting at this position. Each deleted row that it finds gets a new removal record.
     Remove(Position),
     /// Delete the segment's file.
     Unlink,
@@ -81,11 +85,15 @@ pub(crate) struct Compactor {
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
     level: Mutex<LiveLevel>,
-    /// The segments that compaction has emptied but not yet deleted. Each maps to the number of the latest checkpoint that had
-    /// begun when it became empty. A segment may be deleted once a checkpoint with a higher number is durable.
+    /// The segments that compaction has emptied but not yet deleted.
+    ///
+    /// The key is the segment's number. The value is the number of the last checkpoint that began before the segment was empty.
+    /// The segment may be deleted once a later checkpoint is durable.
     emptied: Mutex<BTreeMap<u64, u64>>,
-    /// Deleted segments, kept open until their readers have finished. Closing the last handle frees the file's blocks, which is
-    /// slow, so compaction does that rather than a request.
+    /// The files of deleted segments that readers may still be using.
+    ///
+    /// Closing the last handle of a deleted file frees its blocks, which is slow. Compaction keeps a handle here, so that this
+    /// work does not fall to a client's request.
     unlinked: Mutex<Vec<Arc<SegmentFile>>>,
 }
 
@@ -104,24 +112,26 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
     Garbage { percent, bytes }
 }
 
-/// Whether compacting a segment would gain nothing, because its garbage is only padding that a copy would have too. `new_bytes`
-/// is the size of new segments.
+/// Whether a segment's only garbage is padding. Compacting such a segment gains nothing, because the copied records would be
+/// padded again. `new_bytes` is the size that a new segment would have.
 fn is_only_padded(state: &State, segment: &SegmentState, new_bytes: u64) -> bool {
-    // No sequence number has been used since this segment was started. So it holds only records that compaction copied (they keep
-    // their old numbers), and none has become garbage. Skipping such a segment keeps an idle disk from copying the same records
-    // forever.
+    // Every new write takes a sequence number, but compaction's copies keep their old numbers. So if no number has been taken
+    // since this segment began, the segment holds only copies, and all of them are still live. Without this check, an idle disk
+    // would copy the same records forever.
     let is_fresh_copy = segment.file.first_sequence >= state.next_sequence;
     let stays_tiny = new_bytes < 4 * HEADER_LEN && garbage_of(segment).bytes < 4 * COMMIT_ALIGN;
     segment.live_bytes > 0 && (is_fresh_copy || stays_tiny)
 }
 
-/// Returns the oldest segment if records of removals take up too much of the log. A removal can be dropped only when all older
-/// segments are gone, so compaction works through the segments from the oldest until enough removals are dropped.
+/// Returns the oldest segment if removal records take up too much of the log.
+///
+/// A removal record marks a row or chunk as deleted. It must be kept until all older segments are gone. So the way to get rid of
+/// removal records is to compact the oldest segment.
 fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
     let closed = || state.segments.values().filter(|segment| segment.is_closed);
     let removals: u64 = closed().map(|segment| segment.removal_bytes).sum();
     let written: u64 = closed().map(|segment| segment.end).sum();
-    // However small the log, less than one segment's worth of removals does not justify the copying.
+    // Always tolerate one segment's worth of removal records, even in a small log. Freeing less is not worth a compaction.
     let most = (written / 100 * REMOVALS_PERCENT).max(options.segment_bytes);
     let (number, oldest) = state.segments.first_key_value()?;
     let is_free = oldest.is_closed && !oldest.is_damaged;
@@ -166,8 +176,8 @@ impl Compactor {
         let began = now(&*self.store.disk);
         let done = self.go_on(&mut cursor, max_bytes, drive);
         self.free_unlinked();
-        // Charge the copied bytes to compaction's share of disk time here, because the writer thread's calls are charged to
-        // nobody.
+        // Charge the copying to compaction's share of disk time. This does not happen automatically, because the writer thread
+        // does the writing, and that thread has no account.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
         if copied > 0 && self.store.does_seek() {
             let took = now(&*self.store.disk) - began;
@@ -180,8 +190,8 @@ impl Compactor {
         }
         let was_idle = done.as_ref().is_ok_and(|report| report.segment.is_none());
         if cursor.is_none() && !was_idle {
-            // No segment is being compacted now, so new chunks may link to bytes in any segment again. If a later step picks the
-            // same segment, it starts from the beginning, and so finds the links that were added meanwhile.
+            // No segment is being compacted now, so allow new chunks to link to bytes in any segment. This is safe even for a
+            // partly compacted segment. Its compaction would start from the beginning, and so would find the new links.
             *self.store.compacting.lock() = None;
         }
         done
@@ -278,8 +288,10 @@ impl Compactor {
         }))
     }
 
-    /// Chooses another segment to compact before the emptied ones are deleted, so that one checkpoint serves them all. Returns
-    /// `None` if too many are waiting already, or their space is needed now.
+    /// Chooses one more segment to compact before the next checkpoint. Emptied segments can be deleted only after a checkpoint,
+    /// so emptying several first saves checkpoints.
+    ///
+    /// Returns `None` if too many emptied segments await deletion, or if the disk needs their space now.
     fn choose_before_checkpoint(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.unclaimed_bytes();
@@ -289,11 +301,14 @@ impl Compactor {
         can_wait.then(|| self.choose())?
     }
 
-    /// Marks a segment as emptied. Returns whether a checkpoint has recorded that, so that its file may be deleted.
+    /// Notes that compaction has emptied a segment. Returns whether a durable checkpoint already shows the segment as empty. Only
+    /// then may the file be deleted.
     fn note_emptied(&self, number: u64) -> bool {
         let mut state = self.store.state.write();
-        // Only removal records may still count as live. Segments marked `is_to_be_left` are exempt, because a scan of the whole
-        // index has shown that they are empty. Their counters may disagree, since older indexes do not store `removal_bytes`.
+        // In an emptied segment, `live_bytes` should count nothing but removal records.
+        //
+        // Skip this check if `is_to_be_left` is set. The counters of such a segment may be wrong, because older indexes do not
+        // store `removal_bytes`. A scan of the whole index has already shown that the segment is empty.
         invariant!(
             state
                 .segments
@@ -302,16 +317,22 @@ impl Compactor {
             "segment {number} counts as emptied, but has live records"
         );
 
-        // The remaining live bytes are removal records, which have been copied or are obsolete, so reset the count. Once a
-        // checkpoint has stored the zero, the file can be deleted without the next start reporting it as lost.
+        // Reset `live_bytes`. It now counts only removal records, and those have been copied or are obsolete.
+        //
+        // A checkpoint must store this zero before the file is deleted. Otherwise the next start would report the segment as
+        // lost.
         state.segments.change(number, |it| it.live_bytes = 0);
         let mut emptied = self.emptied.lock();
         *emptied.entry(number).or_insert(state.stamp.number) < state.stored_stamp.number
     }
 
-    /// Chooses the segment with the most garbage, if that is enough to be worth it. Otherwise chooses the oldest segment, if too
-    /// many removal records must be kept while it exists. Skips segments whose live data does not fit on the disk: copying would
-    /// use the last free space and reclaim nothing.
+    /// Chooses the next segment to compact.
+    ///
+    /// Segments marked `is_to_be_left` come first. Next comes the segment with the most garbage, if its garbage exceeds the
+    /// threshold. Failing that, the oldest segment is chosen if too many removal records have piled up in the log.
+    ///
+    /// A segment is skipped if its live records do not fit into the free space. Copying them would fill the disk and free
+    /// nothing.
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
@@ -427,16 +448,16 @@ impl Compactor {
         let Some(segment) = segment else {
             return Ok(Vec::new());
         };
-        // Copying a record out of the segment lowers `live_bytes`, except for removal records, which stay counted. So if
-        // `live_bytes` has fallen to `removal_bytes`, everything has been copied.
+        // Compaction subtracts each record that it copies from `live_bytes`, but does not subtract removal records. So everything
+        // has been copied once `live_bytes` has fallen to `removal_bytes`.
         if !segment.is_to_be_left && segment.live_bytes <= segment.removal_bytes {
             return Ok(Vec::new());
         }
         let in_it = |location: &Location| location.position.segment == number;
         let left = live_records(&self.store, &in_it)?;
         if left.is_empty() {
-            // The index points at nothing in this segment. Any bytes that the scan missed may still have been removal records,
-            // which the index does not track.
+            // No index entry points into this segment, but compaction may have missed unreadable bytes in it. Those bytes may
+            // have been removal records, which have no index entries. So treat the segment as suspect.
             self.suspect(number);
         }
         Ok(left.iter().map(LiveRecord::as_rot).collect())
@@ -494,8 +515,8 @@ impl Compactor {
         stays_open.map_err(io_failure("keep a segment open"))?;
         let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
         removed.map_err(io_failure("unlink a segment"))?;
-        // Forget the segment only after its deletion is durable. Until then a crash could bring the file back, so compaction must
-        // keep the later records that mark its rows and chunks as removed.
+        // Remove the segment from the state only now that the file's deletion is durable. While the segment is listed, compaction
+        // keeps the removal records for its rows and chunks. Those records would be needed if a crash brought the file back.
         self.store.state.write().segments.remove(segment.number);
         self.emptied.lock().remove(&segment.number);
         self.unlinked.lock().push(Arc::clone(segment));

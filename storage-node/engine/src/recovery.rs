@@ -1,17 +1,24 @@
-//! Recovers a disk after a clean stop, a crash, or worse.
+//! Recovers a disk at startup, whether it stopped cleanly, crashed or was damaged.
 //!
-//! 1. The anchor holds the disk id, horizon and a known-synced position. The checkpoint or records may prove a later one, since
-//!    each record stores the position synced before its commit.
-//! 2. Every record above the checkpoint is read and checked. Bad bytes below the known-synced position are *rot*; above it they
-//!    are a *tear*, and the log is cut there. (Only one commit is in flight at a time, so a record after bad bytes that does not
-//!    prove them synced belongs to the same commit, and was not acknowledged either.)
-//! 3. The old segments are cut and closed. What remains above the known-synced position is appended to a fresh segment and synced
-//!    before it enters the index: it may have been only in the page cache. If the disk has no space for that, it is rewritten in
-//!    place (`tail.rs`).
-//! 4. Rotten records are identified by their own fields or by the index. If one cannot be, the disk's identity is lost.
+//! Recovery first finds the *known-synced position*, up to which the log is certainly durable. The anchor file stores such a
+//! position, along with the disk id and the promise horizon. The checkpoint may prove a later position. So may a record, because
+//! each record stores how far the log was synced before its commit.
 //!
-//! After a crash at any point, the same steps still work. A rebuild does the same from the first segment on, and at its end
-//! corrects for removals that compaction has reordered (`removals.rs`).
+//! Next, recovery verifies every record after the checkpoint. Bad bytes before the known-synced position are damage,
+//! called *rot*. Bad bytes after that position are an interrupted write, called a *tear*. The log is cut at the tear.
+//!
+//! The cut loses no acknowledged write. Only one commit is written at a time, so any records after the tear belong to the same
+//! unfinished commit. A record of a later commit would have proved that the bad bytes were synced.
+//!
+//! Recovery then closes the old segments. Intact records after the known-synced position may exist only in the page cache. They
+//! are therefore appended to a new segment and synced before they enter the index. On a full disk, they are rewritten in place
+//! instead (`tail.rs`).
+//!
+//! Finally, recovery works out what each rotten record held, from the record's own fields or from the index. If that fails for
+//! any record, the disk must not vote as the same replica again.
+//!
+//! These steps can be repeated after a crash at any point. A rebuild of the index takes the same steps, starting at the first
+//! segment. At its end, it corrects for removal records that compaction has reordered (`removals.rs`).
 
 mod load;
 pub(crate) mod missing;
@@ -123,12 +130,15 @@ struct Recovery {
     contested: ContestedKeys,
     /// Whether this disk must stop voting in all its partitions, and join them again as a new replica.
     gives_up_all: bool,
-    /// Whether recovery has found something corrupt or missing. The consequences are recorded only at the end of recovery, so no
-    /// checkpoint may be written before then: the next start would skip the damage without noticing it.
+    /// Whether recovery has found damage that it has not recorded on disk yet. Damage is recorded at the end of recovery.
+    ///
+    /// No checkpoint may be written while this is set. After a crash, replay would begin at that checkpoint and miss the damage.
     has_unrecorded_damage: bool,
-    /// Whether the inventory (the disk's list of needed segments) must be rewritten at the end of recovery, because it is empty
-    /// or lists missing segments. It cannot be rewritten earlier: if recovery crashed before recording the loss, the next start
-    /// would not notice the missing segments.
+    /// Whether the inventory must be rewritten at the end of recovery. The inventory is the file that lists the needed segments.
+    /// It is outdated if the list is empty or names a missing segment.
+    ///
+    /// The rewrite must wait until recovery has recorded the loss. Otherwise, a crash in between would leave no trace of the
+    /// missing segments.
     is_inventory_outdated: bool,
     report: RecoveryReport,
 }
@@ -320,8 +330,8 @@ impl Recovery {
             offset: record.location.position.offset + record.location.record_len(),
             ..record.location.position
         };
-        // Advance the applied position after each record, so a checkpoint may fall in the middle of a group commit. That is safe,
-        // because the next replay can start between any two records.
+        // Advance the applied position after every record. A checkpoint can then fall in the middle of a group commit. That is
+        // safe, because replay can start between any two records.
         {
             let mut state = self.store.state.write();
             state.applied = state.applied.max(end);

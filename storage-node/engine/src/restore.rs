@@ -1,12 +1,14 @@
-//! Restores a disk from a backup copy of its files, by repairing them so that the engine can open them normally.
+//! Restores a disk from a backup of its files. The restore repairs the files so that the engine can open them normally.
 //!
-//! The files of a running disk are copied at different times, so its index and its anchor may not match its segments. A
-//! restore therefore drops the index, and overwrites damaged ranges ("holes") with records that have no effect. It then adds a
-//! segment that marks the disk's replica of every partition as lost. The copy lacks the votes that the disk cast after the
-//! backup, so it must not vote again as the same replica.
+//! A backup copies the files of a running disk at different times. The index and the anchor file may therefore not match the
+//! segments. The restore drops the index, and overwrites each damaged range (a *hole*) with records that have no effect.
 //!
-//! A damaged record that has been replaced or removed is not a hole (see `superseded.rs`). It stays as it is, and the next start
-//! skips it. Overwriting it would be riskier: a crash could tear its header, which is the proof that the damage is harmless.
+//! The backup also lacks the votes that the disk cast later, so the disk must not vote as the same replica again. The restore
+//! therefore adds a segment that marks the disk's replica of every partition as lost.
+//!
+//! A damaged record is not a hole if a later record has replaced or removed it (`superseded.rs`). The restore leaves such a
+//! record alone, and the next start skips it. The record's header proves that the damage is harmless, and a crash during an
+//! overwrite could destroy that header.
 
 mod superseded;
 
@@ -119,8 +121,9 @@ impl DiskCopy {
             (CopyKind::Atomic, _) if log.synced().is_none() => {
                 return Err(invalid("its anchor is missing or damaged"));
             }
-            // Without a readable index or inventory, missing segments go unnoticed here. That is safe: a `Live` backup is never
-            // reported as complete anyway, and an `Atomic` one is checked again when the disk starts.
+            // If neither the index nor the inventory is readable, this check cannot notice missing segments. That is safe for
+            // both kinds of backup. A `Live` backup is never reported as complete. An `Atomic` backup is checked again when the
+            // disk starts.
             _ => (there, log.missing_segments().unwrap_or_default()),
         };
 
@@ -159,9 +162,10 @@ impl DiskCopy {
         self.pin.as_ref().map(|it| it.status.at_ms)
     }
 
-    /// Returns the cluster's layout (its assignment of partitions to disks) from the moment when the disk was pinned for the
-    /// backup. Returns `None` unless the disk is being restored to that moment. The layout files in the backup are no substitute,
-    /// because they may show partitions that moved later.
+    /// Returns the cluster's layout as it was when the disk was pinned for the backup. Returns `None` unless the backup is
+    /// restored as `CopyKind::Pinned`.
+    ///
+    /// Do not use the backup's own layout files instead. They may show partition moves that happened after the pin.
     #[must_use]
     pub fn pinned_layout(&self) -> Option<&Layout> {
         let pin = self.pin.as_ref().filter(|_| self.kind == CopyKind::Pinned);
@@ -260,8 +264,8 @@ impl DiskCopy {
             return;
         }
 
-        // A missing end marker is normal for the segment that was being written during an unpinned backup. Report it as damage
-        // only if the backup was pinned, or if the log may have been synced beyond this point.
+        // The segment has no end marker. That is normal if the disk was still writing the segment when the backup copied it.
+        // Report damage in two cases only: the backup was pinned, or synced records may be missing from the segment's end.
         let offset = from.next_multiple_of(COMMIT_ALIGN);
         let end = Position { segment, offset };
         if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it) {
@@ -280,8 +284,8 @@ impl DiskCopy {
     pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
         let disk = &*self.disk;
         if let Some(mut pin) = self.pin.clone() {
-            // If any pinned segment needs repair, mark the pin as dismissed before repairing it. A repaired segment looks intact
-            // although it has lost records, so a second restore would otherwise mistake the backup for the complete pinned state.
+            // If a pinned segment needs repair, first mark the pin as `Dismissed`. After the repair, the segment looks intact
+            // although it has lost records. Without the mark, a second restore would treat the backup as complete.
             let gaps = self.gaps.iter().map(|it| it.0);
             let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
             pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
@@ -312,8 +316,8 @@ impl DiskCopy {
         if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
             horizon = pin.horizon;
             let names = disk.list()?;
-            // Set aside every segment that the pin does not list, whether newer or older than the pin. A backup tool that never
-            // deletes files, such as rsync without `--delete`, keeps segments that compaction removed long ago.
+            // Move aside every segment that is not in the pin's list. Such a segment may even be older than the pin: rsync
+            // without `--delete`, for example, keeps files that compaction deleted long ago.
             let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
             for number in there.iter().filter(is_other) {
                 // Rename the segment instead of deleting it: it may hold the only copy of writes made after the pin.
@@ -326,8 +330,8 @@ impl DiskCopy {
             }
         }
 
-        // Overwrite each damaged range with valid records that have no effect. Each raises partition 0's floor (the ballot up to
-        // which it refuses writes) to zero, which changes nothing.
+        // Overwrite each damaged range with filler records. The filler says "raise partition 0's floor to zero", which is valid
+        // but has no effect.
         for (number, gap) in &self.gaps {
             let nothing = std::iter::repeat((FactKey::Floor(PartitionId(0)), 0));
             write_facts(&self.segment(*number)?, gap.clone(), nothing)?;

@@ -1,14 +1,14 @@
-//! Scrub: reads back everything on the disk in bounded pieces, even data that nobody requests.
+//! The scrub reads back everything on the disk in small steps, to find damage even in data that nobody requests.
 //!
-//! Segments are read sequentially, up to the last record that is in the index. The scrub verifies each record's checksums, and
-//! each chunk's digest. Only a record that the index still points at can be *rotten*, not one that compaction or a newer write
-//! has superseded. Bytes that are not a record at all are a [`CorruptLocation`]; the index tells what they held
-//! ([`Engine::live_in`]). Such a segment is abandoned ([`Engine::leave_segments`]): its live records are copied and the file is
-//! removed, because a later rebuild of the index could not identify those bytes. The index file and the anchor have their own
-//! checks.
+//! It reads the segments in order, up to the last indexed record. It verifies each record's checksums and each chunk's digest.
+//! The index file and the anchor file have separate checks. The scrub neither waits for writes nor blocks them.
 //!
-//! Nothing here waits for writers or blocks them: each step reads files, and looks up suspect records in the index. The caller
-//! decides what to do about rot; [`Engine::restate`] is the part that needs no other replica.
+//! A damaged record is called *rotten* if the index still points at it. Damage in a superseded record is ignored. The caller
+//! decides how to repair a rotten record. [`Engine::restate`] makes the repairs that need no other replica.
+//!
+//! Bytes that do not parse as a record are reported as a [`CorruptLocation`]. [`Engine::live_in`] asks the index what those bytes
+//! held. A later rebuild of the index could not identify them, so their segment has to go. After [`Engine::leave_segments`],
+//! compaction copies the segment's live records and deletes the file.
 
 mod index;
 mod live;
@@ -162,8 +162,8 @@ impl Engine {
         self.in_place(|| Ok(self.inner.location_now(rotten)? == Some(rotten.at)))
     }
 
-    /// Verifies the anchor file, which stores its contents in two slots, and returns whether either slot was damaged. If so, and
-    /// `mends` is set, rewrites both.
+    /// Verifies both slots of the anchor file, and returns whether either is damaged. If a slot is damaged and `mends` is set,
+    /// rewrites both slots.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`.
@@ -324,8 +324,8 @@ impl Inner {
         Ok(match (&rotten.record, rotten.fact) {
             (CorruptRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
             (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| {
-                // A link (a chunk that shares another chunk's bytes) needs two records: its own, and the one with the bytes.
-                // Return its own if that is the damaged one.
+                // A chunk that shares another chunk's bytes depends on two records: a link record, and the record with the bytes.
+                // If the damage is in the link record, return that record's location.
                 let link = chunk.link.filter(|link| *link == rotten.at);
                 link.unwrap_or(chunk.location)
             }),

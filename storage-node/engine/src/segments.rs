@@ -1,5 +1,7 @@
-//! A disk's segments, of which there may be tens of thousands. Tracks which have changed, so a checkpoint writes only those,
-//! and keeps their totals, which are asked for several times a second.
+//! The set of a disk's segments.
+//!
+//! A disk may have tens of thousands of segments, so visiting them all is slow. This module tracks which segments have changed,
+//! so that a checkpoint writes only those. It also keeps running totals of their sizes, which are read several times a second.
 
 use super::segment::file::HEADER_LEN;
 use super::store::SegmentState;
@@ -22,8 +24,10 @@ pub struct Totals {
     pub live_bytes: u64,
     /// The size of all records, live or not.
     pub(crate) written_bytes: u64,
-    /// The extra space that links (chunks that share another chunk's bytes) would need if each had its own copy. A link counts at
-    /// full size in its target segment's live bytes, so this sums up how far each segment's live bytes exceed its size.
+    /// The number of bytes that links save. A link is a chunk that shares another chunk's bytes.
+    ///
+    /// Each link adds its full size to the `live_bytes` of the segment that it points into. A segment's `live_bytes` can thus
+    /// exceed the bytes written to it. This field is the sum of that excess over all segments.
     pub(crate) shared_bytes: u64,
 }
 
@@ -91,7 +95,8 @@ impl Segments {
         }
     }
 
-    /// Calls `change` on every segment without recording a change. It may only alter flags that checkpoints do not store.
+    /// Calls `change` on every segment, without marking the segments for the next checkpoint. `change` must therefore alter only
+    /// flags that are kept in memory alone.
     pub(crate) fn for_each_mark(&mut self, mut change: impl FnMut(u64, &mut SegmentState)) {
         for (number, segment) in &mut self.all {
             change(*number, segment);

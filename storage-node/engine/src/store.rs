@@ -54,8 +54,9 @@ pub struct SegmentState {
     pub file: Arc<SegmentFile>,
     /// The offset just past the last record.
     pub end: u64,
-    /// The bytes that compaction would have to copy out of this segment. Bytes that several chunks share count once for each of
-    /// those chunks, so this may exceed the segment's size.
+    /// The number of bytes that compaction would have to copy out of this segment.
+    ///
+    /// If several chunks share the same bytes, each chunk counts in full. The number can therefore exceed the segment's size.
     pub live_bytes: u64,
     /// The part of `live_bytes` taken by records of removals. Such a record stays live while an older segment may hold the
     /// removed data.
@@ -63,11 +64,10 @@ pub struct SegmentState {
     pub(crate) is_closed: bool,
     /// Whether compaction failed to read a live record here. It then keeps the segment, and skips it.
     pub(crate) is_damaged: bool,
-    /// Whether compaction must empty this segment however little garbage it has, because some of its bytes no longer parse as
-    /// records.
+    /// Whether the segment contains bytes that do not parse as records. Compaction empties such a segment even if it has little
+    /// garbage.
     pub(crate) is_to_be_left: bool,
-    /// Whether damage was found in this segment since startup. If so, no new chunk may be stored as a link to bytes in this
-    /// segment.
+    /// Whether damage has been found in this segment since startup. New chunks must not share bytes that lie in such a segment.
     pub(crate) has_rot: bool,
 }
 
@@ -139,13 +139,14 @@ pub struct Store {
     pub watchdog: Arc<Watchdog>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub state: RwLock<State>,
-    /// Held while a commit is applied and while a checkpoint takes its snapshot of the in-memory changes. A checkpoint therefore
-    /// holds whole commits, and replaying the log after it counts nothing twice.
+    /// Keeps a checkpoint from taking its snapshot while a commit is being applied. A checkpoint thus contains all of a commit or
+    /// none of it. Otherwise, replay after a crash could count part of a commit twice.
     pub(crate) apply_gate: Mutex<()>,
-    /// The segment that is being compacted. No new link (a chunk that shares another chunk's bytes) may point into it.
+    /// The segment that is being compacted. The writer refuses new links into this segment. A link is a chunk that shares another
+    /// chunk's bytes.
     ///
-    /// The writer holds this lock from admitting a commit until it has applied it. So once compaction has stored its segment
-    /// here, every link into that segment is in the index.
+    /// The writer takes this lock before it checks a commit's links, and holds it until the commit is in the index. So after
+    /// compaction has set this field, it can find every link into the segment in the index.
     pub(crate) compacting: Mutex<Option<u64>>,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
@@ -257,10 +258,10 @@ impl Store {
         state.segments.get(&number).map(|it| Arc::clone(&it.file))
     }
 
-    /// Returns the index entry that `look_up` finds, together with the segment that holds its record.
+    /// Returns the index entry that `look_up` finds, together with the segment that holds the entry's record.
     ///
-    /// Compaction may move the record and delete its segment between the two lookups, so this retries. If the entry still has the
-    /// same location, the segment is really missing, and the entry is returned without it.
+    /// If that segment does not exist, compaction may just have moved the record, so `look_up` is called again. If the location
+    /// has not changed, the segment is really missing. The entry is then returned with `None` as its segment.
     pub(crate) fn with_segment<T>(
         &self,
         look_up: impl Fn() -> Result<Option<T>, EngineError>,
@@ -278,8 +279,10 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the free bytes at the last check, minus the space set aside for links (chunks that share another chunk's bytes). A
-    /// link needs its own copy of the bytes once it is compacted or transferred to another disk.
+    /// Returns the free bytes at the last check, minus the space set aside for links.
+    ///
+    /// A link is a chunk that shares another chunk's bytes. It needs space of its own once it is compacted or transferred to
+    /// another disk.
     pub(crate) fn unclaimed_bytes(&self) -> u64 {
         let free = self.counters.free_bytes.load(Ordering::Relaxed);
         self.state.read().segments.totals().unclaimed(free)

@@ -1,9 +1,10 @@
-//! Running totals: each bucket's usage, for quotas, and each partition's live bytes, so that the cluster knows how much data it
-//! would transfer by moving that partition to another disk.
+//! Keeps two kinds of running totals. Each bucket's usage is needed for quotas. Each partition's live bytes tell the cluster how
+//! much data a move of that partition would transfer.
 //!
-//! The totals are updated with the index, and each checkpoint stores them. If an older release has written a checkpoint without
-//! them, the disk recounts by scanning its index, a piece at a time. During that scan, a change updates the totals only if the
-//! scan has already passed its key.
+//! The totals are updated together with the index, and each checkpoint stores them.
+//!
+//! A checkpoint written by an older release has no totals. The disk then *recounts*: it scans its index in small steps. During a
+//! recount, a write updates the totals only if the scan has already passed the written key.
 
 use super::index::lists::{ListKind, ScanPosition};
 use super::index::rows::RowTable;
@@ -32,7 +33,8 @@ pub(crate) struct Sums {
 }
 
 impl Sums {
-    /// Loads the stored totals. If they are not current, counting starts over, and the next checkpoint replaces them.
+    /// Loads the totals that a checkpoint stored. If `are_current` is false, discards them and starts a recount. The next
+    /// checkpoint then overwrites the outdated totals.
     pub(crate) fn load(stored: StoredSums, are_current: bool) -> Self {
         let mut sums = Self::default();
         if are_current {
@@ -72,8 +74,9 @@ impl Sums {
         }
     }
 
-    /// Updates the partitions' live bytes when the record of a row or chunk is replaced. Does nothing if a recount has yet to
-    /// reach the key, because it will count the new record then.
+    /// Updates the partitions' totals of live bytes when record `old` is replaced by record `new`.
+    ///
+    /// Does nothing if a recount is running and has not reached `key` yet. The recount will count the new record later.
     pub(crate) fn replace_record(
         &mut self,
         kind: ListKind,

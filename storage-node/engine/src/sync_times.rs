@@ -17,8 +17,8 @@ const REMEMBERED: usize = 256;
 /// If a commit is larger than this, its sync time is scaled down in proportion, for example halved for twice the size. Otherwise
 /// a healthy disk would look slow whenever it is busy.
 const USUAL_COMMIT_BYTES: u64 = 2 << 20;
-/// A sync faster than this has made no seek. A spinning disk may manage that once by luck, but not [`QUICK_IN_A_ROW`] times in a
-/// row.
+/// A sync that takes less than this is too quick to have included a seek. On a spinning disk, a single sync may be that quick by
+/// luck. After [`QUICK_IN_A_ROW`] quick syncs in a row, the engine concludes that the disk does not spin.
 const QUICK: Duration = Duration::from_millis(2);
 const QUICK_IN_A_ROW: u32 = 12;
 

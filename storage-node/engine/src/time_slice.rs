@@ -32,8 +32,8 @@ impl Engine {
     #[must_use]
     pub fn time_slice(&self) -> TimeSlice {
         let store = &self.inner.store;
-        // Give background work a shorter slice if it may use only a small share of the disk's time. The pause between its slices
-        // is brief, so full-length slices would exceed that share.
+        // Shorten the slice for a background job that has only a small share of the disk's time. The job pauses only briefly
+        // between slices, so with full-length slices it would exceed its share.
         let percent = Account::current().map_or(100, |(_, percent)| (2 * percent).min(100));
         TimeSlice {
             disk: Arc::clone(&store.disk),

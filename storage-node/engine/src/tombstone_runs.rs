@@ -1,9 +1,8 @@
-//! Caches the key ranges in which all of an object's versions are deleted, so that usage accounting reads each such run of
-//! tombstones only once.
+//! A cache that lets usage counting skip runs of tombstones. A *run* is a range of consecutive version rows that hold no object.
 //!
-//! When a key's newest version changes, usage counting reads the rows between the old and the new newest version. Suppose that a
-//! client keeps adding and deleting versions on top of one that stays. Without this cache, each write would read the tombstones
-//! of all those deleted versions.
+//! When a key's newest version changes from A to B, usage counting reads all version rows between A and B. Suppose that a client
+//! keeps version A, and repeatedly adds and deletes a newer version. Each round leaves one more tombstone. Without this cache,
+//! every write would read all those tombstones again.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -70,7 +69,8 @@ impl TombstoneRuns {
         Ok(found)
     }
 
-    /// Forgets the run that contains `key`. Must be called whenever a version's row gets an object.
+    /// Forgets the cached run of tombstones that contains `key`. Call this whenever an object is written to a version row, or
+    /// later scans would skip that row.
     pub(super) fn note_object(&mut self, key: &[u8]) {
         self.take_overlapping(key, key);
     }
@@ -79,8 +79,9 @@ impl TombstoneRuns {
         let Some(run) = run.filter(|run| run.rows >= BATCH) else {
             return;
         };
-        // Remove the cached runs that overlap the new one, to keep the ranges disjoint. Such a run can exist if all its rows have
-        // been garbage collected, because the scan then never came across it.
+        // Remove any cached run that overlaps the new run, so that the cached ranges stay disjoint. A scan normally notices a
+        // cached run when it reads one of the run's rows. If garbage collection has removed all those rows, the scan misses the
+        // run.
         while self.take_overlapping(&run.first, &run.last).is_some() {}
         if self.0.len() >= RUNS_MAX {
             self.0.clear();

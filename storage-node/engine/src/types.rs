@@ -101,8 +101,8 @@ pub enum Mutation {
         /// The new bound: writes that began before this time are refused.
         bound: Timestamp,
     },
-    /// Raises a partition's *epoch*: its membership version, taken from the cluster layout that last changed which disks hold it.
-    /// A value below the stored one changes nothing.
+    /// Raises a partition's *epoch*, the version number of its membership. The epoch comes from the last cluster layout that
+    /// changed the partition's disks. A value below the stored one changes nothing.
     Epoch {
         /// The partition.
         partition: PartitionId,
@@ -194,17 +194,17 @@ pub struct PartitionFacts {
     pub epoch: Epoch,
     /// The epoch (membership version) at which this disk joined the partition.
     pub joined: Epoch,
-    /// The latest epoch (membership version) in which this disk, as a new member, finished copying the partition's data from the
-    /// other replicas (docs/internals/design/moves.md).
+    /// The latest epoch in which this disk finished copying the partition's data from the other replicas. A disk copies that data
+    /// when it becomes a member of the partition (docs/internals/design/moves.md).
     pub synced: Epoch,
-    /// Set if this disk's membership of the partition was ever voided, for example because it lost data. The disk may vote only
-    /// if `joined` is later than this epoch.
+    /// The latest epoch for which this disk's replica was marked as lost, for example after data loss. `None` if that never
+    /// happened. The disk may vote only if `joined` is later than this epoch.
     pub lost: Option<Epoch>,
 }
 
 impl PartitionFacts {
-    /// Whether this disk's current membership of the partition is void, for example because it lost data. It must then not vote
-    /// until it has joined again.
+    /// Whether this disk's current replica of the partition is marked as lost, for example after data loss. If so, the disk must
+    /// not vote until it has joined the partition again.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lost.is_some_and(|lost| lost >= self.joined)
@@ -226,9 +226,13 @@ pub struct EngineOptions {
     pub checkpoint_rows: usize,
     /// Size of the in-memory table at which a checkpoint is due (default 24 MiB).
     pub checkpoint_table_bytes: usize,
-    /// The number of free bytes below which the disk [is full](crate::Engine::is_full) (default 1 GiB). Repair may use the first
-    /// half of this reserve. After that, all chunks and bodies are refused. Deletes, rows without a body and metadata such as
-    /// epochs still succeed as long as they leave room for compaction.
+    /// The size of the free-space reserve (default 1 GiB). With less free space than this, the disk [is
+    /// full](crate::Engine::is_full), and clients' chunks and bodies are refused.
+    ///
+    /// Repair may go on writing chunks and bodies until half of the reserve is used.
+    ///
+    /// Small writes succeed as long as they leave room for compaction. These are deletes, rows without a body, and metadata such
+    /// as epochs.
     pub reserve_bytes: u64,
     /// Whether [`EngineOptions::fitted_to`] lowers the reserve of a small disk (default false).
     pub fits_reserve: bool,
@@ -249,8 +253,8 @@ pub struct EngineOptions {
     /// How many removed keys a rebuild of the index may track in memory (default 2,000,000, about 100 MB). If it needs more, it
     /// makes further passes over the log.
     pub removals_at_once: usize,
-    /// How long a starting node waits for another of its disks to open, before it serves without the remaining ones (default 10
-    /// s).
+    /// How long a starting node waits for its slow disks to open (default 10 s). If no further disk opens within this time, the
+    /// node starts serving with the disks that are open.
     pub awaited_for: Duration,
     /// How long a call may take before the disk counts as hung (default 30 s).
     pub hung_after: Duration,
@@ -268,8 +272,10 @@ pub struct EngineOptions {
     pub driven_read_takes: Duration,
 }
 
-/// These methods say how much of the reserved free space each kind of write must leave unused. Deletes and compaction need some
-/// space themselves, so if other writes could take it all, a full disk could never free any.
+/// The `left_by_*` methods return how many bytes each kind of write must leave free.
+///
+/// Deletes and compaction have to write before they can free any space. If other writes could use the last free bytes, a full
+/// disk would stay full forever.
 impl EngineOptions {
     /// Adapts the options to a disk of `total_bytes`. If `fits_reserve` is set, the reserve shrinks to an eighth of the disk, but
     /// not below 64 MiB, which leaves room for compacting a whole chunk.
@@ -281,15 +287,19 @@ impl EngineOptions {
         self
     }
 
-    /// Returns how many bytes a write of a body or chunk must leave free. This is only half of `reserve_bytes`: clients are
-    /// refused earlier, but repair may continue down to this limit.
+    /// Returns how many bytes must stay free when a body or chunk is written: half of `reserve_bytes`.
+    ///
+    /// This limit is meant for repair. Clients are already refused when less than the whole reserve is free.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
     }
 
-    /// Returns how many bytes deletes and other small rows must leave free. Compaction needs that room, because it copies up to a
-    /// whole segment before it frees one. If compaction has nothing to reclaim, only more deletes can help, so they may use its
-    /// room.
+    /// Returns how many bytes must stay free when a small row, such as a delete, is written.
+    ///
+    /// While compaction has garbage to reclaim, small rows must leave room for it. Compaction copies up to a whole segment before
+    /// it frees any space.
+    ///
+    /// Without such garbage, only further deletes can free space. Small rows may then use compaction's room.
     pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
         match is_reclaiming {
             true => self.reserve_bytes / 8 * 3,
@@ -313,8 +323,8 @@ impl EngineOptions {
         }
     }
 
-    /// Returns the maximum size of a new segment on a disk that holds `stored` bytes, so that preallocation grows with the data.
-    /// A whole chunk always fits.
+    /// Returns the maximum size of a new segment on a disk that already holds `stored` bytes. Segments are preallocated, so a
+    /// disk with little data gets small ones. The result is always large enough for one chunk.
     pub(crate) const fn segment_bytes_beside(stored: u64) -> u64 {
         const LEAST: u64 = 5 << 20;
         if stored / 2 > LEAST {
@@ -444,9 +454,10 @@ pub struct RecoveryReport {
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
-    /// Whether one of the anchor file's two slots was unreadable, after a torn write or corruption. The file stores the promise
-    /// horizon, an upper bound on the timestamps of the ballots that the disk has promised. The unreadable slot may have held a
-    /// higher bound, so the caller should derive one from the current time.
+    /// Whether one of the anchor file's two slots was unreadable, after a torn write or corruption.
+    ///
+    /// Each slot stores the promise horizon: an upper bound on the timestamps of the ballots that the disk has promised. The
+    /// unreadable slot may have held the higher horizon. The caller should therefore derive a new horizon from the current time.
     pub is_anchor_slot_bad: bool,
     /// Corrupt ranges and what they held.
     pub rot: Vec<CorruptRange>,
@@ -493,8 +504,10 @@ pub struct EngineStats {
     pub table_rows: u64,
     /// Why writes are closed, if they are.
     pub writes_closed: Option<String>,
-    /// Whether the disk has stopped accepting writes permanently. After a failed write or sync it may have lost data, so it must
-    /// not vote as the same replica again. If writes have stopped for any other reason, a restart resumes them.
+    /// Whether the disk may have lost data because a write or sync failed. Such a disk accepts no more writes, and must not vote
+    /// as the same replica again.
+    ///
+    /// If writes are closed and this is false, a restart reopens them.
     pub is_lost: bool,
     /// Why the index will be rebuilt at the next start, if it will.
     pub index_doubt: Option<String>,

@@ -68,8 +68,8 @@ struct KeyUsage {
     size: Option<u64>,
     /// The key's version history, or `None` if there are no rows for older versions.
     versions: Option<Versions>,
-    /// The ids of versions that do not count towards usage even if their rows exist: removed versions, and any that is still
-    /// being inserted.
+    /// The ids of versions that are excluded from usage although their rows may exist. Such a version has been removed, or is
+    /// still being inserted.
     removed: Vec<Ballot>,
     /// The ids of versions that are visible only in bucket snapshots. They always count towards usage.
     hidden: BTreeSet<Ballot>,
@@ -103,8 +103,8 @@ impl KeyUsage {
     }
 }
 
-/// Returns the usage of the upload part or older version that `row` stores. Does not check whether the upload is still open or
-/// the version still exists.
+/// Returns the usage of `row`, which holds an upload part or an older version. The caller must check whether the row counts at
+/// all: the upload may have ended, or the version may have been deleted.
 fn held(table: RowTable, row: Option<&RowEntry>) -> UsageDelta {
     match table {
         RowTable::Objects => UsageDelta::object(KeyUsage::read(row).size),
@@ -136,7 +136,7 @@ impl Store {
         let key = self.named(at.0, &at.1)?;
         let mut sum = UsageDelta::default();
 
-        // A part or an older version changes only its own usage.
+        // The row holds an upload part or an older version. Changing such a row does not affect the usage of any other row.
         if key.part.is_some() || key.key.split().1.is_some() {
             if key.part.is_none() && new.is_some_and(has_object) {
                 self.tombstone_runs.lock().note_object(&at.1);
@@ -199,8 +199,8 @@ impl Store {
         })
     }
 
-    /// Returns the rows of older versions that may start or stop counting towards usage when their key changes from `old` to
-    /// `new`.
+    /// Returns the version rows whose usage must be checked again when the key's main row changes from `old` to `new`. The main
+    /// row decides which older versions count towards usage.
     fn disputed_versions(
         &self,
         key: &RowKey,

@@ -35,9 +35,11 @@ struct ScanRange {
 }
 
 impl Engine {
-    /// Returns the next page of rows for garbage collection: at most `examine` rows after `after`. The scan covers the object
-    /// rows that may hold garbage, all object rows of the buckets in `whole`, and then the rows of upload parts, each in key
-    /// order. While the index's list of possible garbage is not built yet, it covers all object rows.
+    /// Returns the next page of rows for garbage collection. The page starts after `after`, and has at most `examine` rows.
+    /// Object rows come first, then the rows of upload parts, each in key order.
+    ///
+    /// For the buckets in `whole`, every object row is returned. For other buckets, only the object rows on the index's list of
+    /// possible garbage are returned. Until that list is built, all buckets are scanned in full.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -66,7 +68,8 @@ impl Engine {
             };
             let from = Bound::Excluded(place.after.clone());
             let rows = store.rows_of(which, from, to.clone(), left)?;
-            // An empty range counts as one row examined, so that `examine` also bounds the number of ranges.
+            // Use up at least one unit of `left`, even if the range was empty. One call then cannot scan an unlimited number of
+            // empty ranges.
             let is_cut = rows.len() == left;
             left -= rows.len().max(1);
             let last = rows.last().map(|(key, _)| key.clone());
@@ -107,9 +110,12 @@ impl Engine {
     }
 }
 
-/// Returns the range of object rows to scan after the key `after`. Inside a bucket that is in `whole`, that is all the bucket's
-/// remaining rows. Elsewhere, it is only the rows that may hold garbage, up to the next bucket in `whole`. If the index has no
-/// list of such rows (`has_lists` is false), it is all remaining rows.
+/// Returns the next range of object rows to scan, starting after the key `after`.
+///
+/// The buckets in `whole` are scanned in full. If `after` lies in such a bucket, the range is the rest of that bucket. Otherwise
+/// the range ends at the next such bucket, and includes only the rows that the index lists as possible garbage.
+///
+/// If `has_lists` is false, the index has no such list, so the range includes all remaining rows.
 fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> ScanRange {
     let all = RowFilter::All(RowTable::Objects);
     if !has_lists {

@@ -1,7 +1,9 @@
-//! The gate that closes a disk for writes until the process ends, and records why.
+//! The write gate stops all writes to a disk after a failure, and remembers the reason. A closed gate stays closed until the
+//! process ends.
 //!
-//! There are two kinds of reason. After a failed write or sync, the disk's contents are unknown, so it must never vote as the
-//! same replica again. A restart fixes anything else: all acknowledged data is still there.
+//! If a write or sync failed, the disk's contents are unknown. The disk must then never vote as the same replica again.
+//!
+//! After any other failure, all acknowledged data is still there, and a restart is enough.
 
 use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
