@@ -58,8 +58,8 @@ pub struct OpenNode {
 impl OpenNode {
     /// Opens a node in its `folder`. `layouts` is shared by the whole process. Blocks, like [`Node::open`].
     ///
-    /// Call this before the process gets its first layout. Some nodes vote on layouts, and keep their Paxos promises in a file.
-    /// If such a node is first opened when a layout already exists, it has no such file, and is assumed to have lost it.
+    /// Call this before the process gets its first layout. A node that votes on layouts keeps its Paxos promises in a file. If a
+    /// layout exists before that file does, the node is assumed to have lost its promises.
     ///
     /// # Errors
     /// As [`Node::open`], and if a folder cannot be used.
@@ -262,8 +262,9 @@ impl Assembly {
         }
     }
 
-    /// Makes a node reachable within the process. `admitting` is given if it admits members; `stops` turns true when the process
-    /// ends.
+    /// Starts a node, and makes it reachable within the process.
+    ///
+    /// Pass `admitting` if this node should admit new members to the cluster. `stops` must turn true when the process ends.
     ///
     /// # Errors
     /// If one of the node's files cannot be read.

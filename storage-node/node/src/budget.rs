@@ -5,8 +5,10 @@ use ringfort_engine::budget::{Account, Share};
 use ringfort_wire::message::Request;
 use ringfort_wire::transport::Lane;
 
-/// Returns a function that tells what percentage of a disk's time this kind of background work may use at the moment. That is
-/// 100 while clients are idle. Otherwise it scales with the configured minimum rate of background work.
+/// Returns a function that gives the current budget for this kind of background work, as a percentage of a disk's time.
+///
+/// While clients are idle, the budget is 100. While they are active, it is proportional to the configured minimum rate of
+/// background work.
 pub(crate) fn percent_of(
     share: Share,
     coordinator: &Coordinator,

@@ -1,9 +1,11 @@
-//! Checks at startup that a disk is not an *old copy* of itself, such as a rolled-back snapshot, which may have forgotten writes
-//! that it acknowledged. The disk sends a *claim* to the control set (the nodes that decide the layout), and takes part in reads
-//! and writes ("votes") only once they confirm the claim.
+//! Checks at startup that a disk is not an *old copy* of itself, such as a rolled-back snapshot. An old copy may have forgotten
+//! writes that it acknowledged.
 //!
-//! An old copy gives up its vote in every partition and is refilled from the other disks, keeping only its chunks. If too few
-//! other disks hold its data, it changes nothing and reports the problem.
+//! The disk sends a *claim* to the nodes that decide the layout, called the control set. It serves reads and writes only once
+//! those nodes have confirmed the claim.
+//!
+//! An old copy leaves all its partitions, keeps only its chunks, and is refilled from the other disks. But if too few other disks
+//! hold its data, it changes nothing and reports the problem.
 
 use crate::node::Node;
 use crate::replica::DiskReplica;
@@ -56,8 +58,8 @@ pub(crate) async fn claim_disk(
         let asked = control[turn % control.len()];
         match ask(node.id(), disk, transport, asked, given_up).await {
             Ok((confirmed_at, ClaimAnswer::Taken)) => {
-                // The confirmation is recorded in a layout. Wait until this node has that layout, so that a forced recovery that
-                // later builds on this node's layout knows that the disk has started.
+                // Wait until this node has the layout that records the confirmation. A forced recovery may later build on this
+                // node's layout, and must know that the disk has started.
                 layout_from(&mut layouts, confirmed_at).await;
                 if finish(disk, confirmed_at).await {
                     return;
@@ -80,8 +82,8 @@ pub(crate) async fn claim_disk(
                     version, horizon, ..
                 },
             )) => {
-                // If `given_up` is set, the disk has already been reset as an outdated copy, and yet it was refused a second
-                // time. Either another claim came first or the layout has changed. Pause before resetting it again.
+                // Pause if this is not the disk's first reset. The cluster can refuse a disk again after a reset, if another
+                // claim came first or the layout has changed.
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -100,7 +102,7 @@ pub(crate) async fn claim_disk(
                 }
             }
             Err(why) => {
-                // While the nodes are starting, none may be reachable yet.
+                // Do not warn about the first few failures. They are normal while the other nodes are still starting.
                 if !was_told && turn >= QUIET_TRIES {
                     tracing::warn!(disk = %disk.id(), %why, "the control set has not confirmed a disk yet; asking again");
                     was_told = true;
@@ -168,8 +170,9 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     false
 }
 
-/// Resets a disk that turned out to be an outdated copy, such as a rolled-back snapshot. The disk stops being a replica of every
-/// partition that it joined up to layout `version`, so that it will be refilled. Returns `version`, or `None` on failure.
+/// Resets a disk that turned out to be an outdated copy, such as a rolled-back snapshot. Returns `version`, or `None` on failure.
+///
+/// The disk leaves all partitions that it joined in layout `version` or earlier. It is then refilled from other disks.
 async fn reset_old_copy(
     disk: &DiskReplica,
     layout: &Layout,

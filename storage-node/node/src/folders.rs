@@ -1,13 +1,13 @@
 //! Decides at startup which folders hold a node's disks. If the node's own folder has moved, the disk folders inside it are
 //! looked for at the new path.
 //!
-//! If a folder held a disk and is now empty or missing, its file system may just be unmounted. So it counts as a new disk only if
-//! an operator puts the marker file [`NEW_DISK`] in it. Unmounting hides the marker too, and the node removes it once the new
-//! disk is in the layout.
+//! A disk whose data is still needed is never given up silently. Two rules guard against file systems that are merely unmounted:
+//! - If a disk's folder is now empty or missing, no new disk is created there automatically. An operator must first add the
+//!   marker file [`NEW_DISK`]. Unmounting hides the marker too. The node removes the marker once the new disk is in the layout.
+//! - An unknown disk never replaces a missing disk automatically. A failed start may have created the unknown disk in the bare
+//!   mount point.
 //!
-//! A disk that the layout does not list never replaces a missing disk automatically, because a failed start may have created it
-//! in the bare mount point. A disk whose data is still needed is never given up silently. For what happens to the layout when a
-//! disk is new, see `entries` in `cluster/control`.
+//! For how a new disk enters the layout, see `entries` in `cluster/control`.
 
 use ringfort_control::file;
 use ringfort_engine::Engine;
@@ -106,8 +106,8 @@ pub enum FoldersError {
         /// The disk that is missing.
         disk: DiskId,
     },
-    /// A new disk would replace one whose data too few other disks hold, for example because an earlier replacement is still
-    /// being filled.
+    /// The old disk cannot be replaced yet, because too few other disks hold its data. For example, the replacement for another
+    /// disk may still be filling up.
     #[error(
         "disk {disk} of this node cannot be replaced now: too few others hold its data. Put it back, and replace it when \
          `ringfort status` says `replicated YES`. If it is lost, run `echo lost > {}/{NEW_DISK}` and start again",
@@ -150,7 +150,7 @@ impl DiskFolders<'_> {
                 had.iter().chain(further).cloned().collect()
             }
             Some(_) if self.named.is_empty() => had.clone(),
-            // The disks have moved to other folders.
+            // An earlier folder was left out, but the named folders hold all of the disks. So the disks have only moved.
             Some(_) if self.missing_from(self.named).is_empty() => self.named.to_vec(),
             Some(folder) => return Err(FoldersError::LeftOut(folder.clone())),
         };
@@ -210,8 +210,10 @@ impl DiskFolders<'_> {
         }
     }
 
-    /// Returns the folders in `chosen` whose disks seem to be unmounted: they used to hold a disk, and are now empty or
-    /// unreadable. A folder is included only if the node can start without it, and wait for its disk to return.
+    /// Returns the folders in `chosen` that the node should wait for, because they seem to be unmounted. Such a folder used to
+    /// hold a disk, and is now empty or unreadable.
+    ///
+    /// A folder is returned only if the node can start without it.
     #[must_use]
     pub fn awaited(&self, chosen: &[PathBuf]) -> Vec<PathBuf> {
         let has_disk = self.missing_from(chosen).len() < self.counted_on.len();

@@ -1,5 +1,7 @@
-//! Checks whether a node that starts at a new address, or in another node's place, is genuine. It could be a clone of a node that
-//! is still running. Its disks prove it genuine if the cluster confirms that no newer copy of them has run.
+//! Checks that a node is not a clone of a running node. The check is needed when a node starts at a new address, or in another
+//! node's place.
+//!
+//! The node's disks supply the proof. For each disk, the cluster checks that no newer copy of that disk has run.
 
 use super::Node;
 use crate::replica::DiskReplica;
@@ -13,8 +15,8 @@ impl Node {
         self.inner.arrival.get_or_init(|| arrival);
     }
 
-    /// Whether the layout still lists another address or another node in this node's place. Until that changes, this node may
-    /// be a clone of a running one.
+    /// Whether this node is waiting to take over an entry in the layout. That entry still has a different address or node id.
+    /// Until the entry is updated, this node could be a clone of a running node.
     pub(crate) fn is_arriving(&self, layout: &Layout) -> bool {
         let former = self.inner.arrival.get().and_then(|it| it.former(layout));
         former.is_some()
@@ -33,8 +35,8 @@ impl Node {
         let proof = |disk: &DiskReplica| {
             let (_, entry) = layout.disk(disk.id())?;
             let counts = entry.standing == DiskStanding::In && layout.node_of(entry.id) == former;
-            // The disk passes if the layout records its current start as the confirmed one. A forced recovery erases those
-            // entries from the layout, so if there is none, use the disk's own status.
+            // The disk passes if the layout lists the id of the disk's current start. A forced recovery erases these ids from the
+            // layout. Without an id, ask the disk whether its start was confirmed.
             let has_passed = entry
                 .boot
                 .map_or(disk.is_confirmed(), |it| it == disk.start().id());

@@ -1,8 +1,9 @@
 //! The disks of a node. They are opened in parallel, and each serves as soon as it is open.
 //!
-//! Opening may take hours if an index is rebuilt, or forever if a disk hangs. So a node waits for all of its disks only if it is
-//! not in the layout yet, and has to tell the cluster which disks it has. With the engine option `is_driven_by_caller`, the disks
-//! are opened one at a time, on the caller's thread.
+//! Opening may take hours if an index is rebuilt, or forever if a disk hangs. So a node normally starts without its slow disks. A
+//! new node does wait, because it must tell the cluster which disks it has.
+//!
+//! With the engine option `is_driven_by_caller`, the disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
 use crate::folders::{Held, forget_new_disk, look_into, says_new};
@@ -30,7 +31,7 @@ use tokio::sync::watch;
 /// Called for each opened disk before it becomes visible.
 pub(super) type OnOpen = Arc<dyn Fn(&DiskReplica) + Send + Sync>;
 
-/// The first pause before another attempt to open a folder. It doubles after each failure, unless the folder holds no disk.
+/// The initial pause between attempts to open a disk's folder. If the folder holds a disk, each failure doubles the pause.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(32);
 
@@ -336,8 +337,8 @@ fn in_folder(folder: &Path, why: impl std::fmt::Display) -> NodeStartError {
 }
 
 impl Opener {
-    /// Fails if a disk that was absent is not back in its folder yet. Until it is, the folder may be a bare mount point, in which
-    /// nothing must be created.
+    /// Checks that an absent disk has returned to its folder, and fails otherwise. Without the disk, the folder may be a bare
+    /// mount point, so nothing must be created there.
     fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
         let layout = self.layouts.borrow().clone();
         let why = match slot
@@ -362,8 +363,10 @@ impl Opener {
         Err(in_folder(&slot.folder, why))
     }
 
-    /// Opens the disk's subfolder of `--index-dir`, if that flag is set. If the index was moved there and is missing, this
-    /// fails until an operator declares it lost, because rebuilding it may take days.
+    /// Opens the folder for the disk's index under `--index-dir`. Returns `None` if the index is kept on the disk itself.
+    ///
+    /// Fails if the index was moved to that folder, but the folder is missing. Rebuilding an index may take days, so an operator
+    /// must first declare the index lost.
     fn index_folder(
         &self,
         slot: &Slot,
@@ -400,9 +403,10 @@ impl Opener {
             .map_err(NodeStartError::IndexAway)
     }
 
-    /// Writes the path `disk` into the folder `index`, to mark whose index it holds. Fails if the index already belongs to a disk
-    /// with the same id at another path. That happens if a disk was cloned, and the clone must not overwrite the original's
-    /// index.
+    /// Marks the folder `index` as belonging to the disk at the path `disk`.
+    ///
+    /// Fails if the current owner is a disk with the same id at another path. One disk is then a clone of the other, and must not
+    /// overwrite the other's index.
     fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
         let note = index.join("owner");
         let own = disk.as_os_str().as_encoded_bytes();

@@ -160,8 +160,10 @@ impl Node {
         );
     }
 
-    /// Adds the node's new disks to the layout. It first waits until every disk has opened or failed to open, because only then
-    /// is it known which missing disk a new one replaces.
+    /// Adds the node's new disks to the layout.
+    ///
+    /// A new disk may be the replacement for a missing disk. To learn which disks are missing, this first waits until every disk
+    /// has opened or failed.
     pub async fn announce_disks(
         self: Arc<Self>,
         plane: ControlPlane,
@@ -170,8 +172,8 @@ impl Node {
     ) {
         let settled = async {
             self.inner.disks.when_settled().await;
-            // Wait until the layout lists this node at its current address. Until then, the node may be a clone of a running one,
-            // and its empty disk must not replace that node's disk.
+            // Wait until the layout lists this node at its current address. Until then, this node could be a clone of a running
+            // node. A clone's empty disk must not replace a disk of the original.
             let has_arrived = |it: &Layout| it.node(self.id()).is_some() && !self.is_arriving(it);
             let mut shown = layouts.subscribe();
             drop(
@@ -377,8 +379,9 @@ impl Node {
         const PAUSE_MAX: Duration = Duration::from_secs(30);
 
         let mut leaver = Leaver::new(LEAVE_GRACE);
-        // `quiet` is `Some` if the last iteration found nothing to do. The work is then skipped until the disk's partitions may
-        // have changed, or a delayed write may have reached a partition that the disk has left.
+        // `quiet` is `Some` if the last iteration found nothing to do. Later iterations then skip the work, until there is a
+        // reason to look again. `Basis` detects changes to the disk's partitions. `LateWrites` says when to check the partitions
+        // that the disk has left for delayed writes.
         let mut quiet: Option<(Basis, LateWrites)> = None;
         let written = || {
             let stats = disk.engine().stats();

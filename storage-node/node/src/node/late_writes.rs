@@ -1,5 +1,6 @@
-//! Decides when a disk checks for writes that reached a partition after the disk had left it. A check covers all partitions, so a
-//! disk that receives no writes skips it.
+//! Decides when a disk checks for late writes. A late write reaches a disk after the disk has left the write's partition.
+//!
+//! The check has to visit every partition, so it is skipped while the disk receives no writes.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,7 +26,8 @@ impl LateWrites {
         }
     }
 
-    /// Whether the next check is due: enough time has passed, and the disk has been written to since the last one.
+    /// Whether it is time to check for late writes again. That requires two things since the last check: enough time has passed,
+    /// and the disk has been written to.
     pub(super) fn is_check_due(&mut self, written: impl FnOnce() -> WriteCounters) -> bool {
         if self.asked_at.elapsed() < LOOK_EVERY {
             return false;

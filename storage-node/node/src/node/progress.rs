@@ -15,8 +15,8 @@ const WATCH_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct RepairProgress {
     swept_at: Option<Instant>,
     has_caught_up: bool,
-    /// If the last sweep had failures: the layout version that it used, and since when all sweeps under that version have had
-    /// failures.
+    /// Set while sweeps keep failing. Holds the layout version that they use, and the time of the first failure in the series. A
+    /// successful sweep or a new layout version ends the series.
     failing: Option<(u64, Instant)>,
     /// When a partition move last made progress, or `None` if no partition needs to move.
     moves_advanced_at: Option<Instant>,
@@ -25,9 +25,11 @@ pub(super) struct RepairProgress {
 impl RepairProgress {
     pub(super) fn note_sweep(&mut self, layout_version: u64, has_failed: bool) {
         let now = Instant::now();
-        // The node counts as caught up after one sweep without failures, or after any two sweeps. Replicas compare in a ring, so
-        // this node's sweeps fail while its successor is down. But its predecessor also compares with it, and has done so by the
-        // end of the second sweep.
+        // The node counts as caught up after one sweep without failures, or after any two sweeps.
+        //
+        // Two failed sweeps are enough because replicas form a ring, in which each compares itself with the next. This node's
+        // sweeps fail while the next replica is down. But by the end of the second sweep, the previous replica has compared
+        // itself with this node.
         self.has_caught_up |= !has_failed || self.swept_at.is_some();
         self.swept_at = Some(now);
         let earlier = self

@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// After one disk has finished, how long a round waits for the next before it assumes that the rest hang. This is ten times the
-/// lag expected of a disk that is merely slow.
+/// How long a round waits for another disk to finish, counted from the last disk that did. After that, the remaining disks are
+/// assumed to hang. A disk that is merely slow should need a tenth of this time.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
 type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;

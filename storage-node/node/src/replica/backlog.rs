@@ -9,13 +9,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a chunk may be missing before it counts as overdue. Until then, its writer may still deliver it, or tell this disk to
-/// fetch it.
+/// How long a chunk may be missing before it counts as overdue. During this time, the writer may still send the chunk, or ask
+/// this disk to fetch it.
 const WRITE_LAG: Duration = Duration::from_secs(10);
 
-/// Returns the time from which a chunk that is being queued for repair counts as overdue. If its repair is `due` at once, the
-/// chunk is known to be damaged, so that time is now. Otherwise the chunk may still be on its way from a writer, and gets
-/// `WRITE_LAG` to arrive.
+/// Returns the time at which a newly queued chunk becomes overdue. `due` is when its repair is scheduled.
+///
+/// A chunk that is due now is known to be damaged, and is overdue at once. Any other chunk may still be on its way from a writer,
+/// and gets `WRITE_LAG` to arrive.
 pub(super) fn owed_from(due: Instant) -> Instant {
     let now = Instant::now();
     if due <= now { now } else { now + WRITE_LAG }

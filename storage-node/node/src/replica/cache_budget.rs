@@ -1,19 +1,23 @@
-//! Keeps a bulk upload out of the page cache. No I/O.
+//! Keeps bulk uploads out of the page cache. This module does no I/O.
 //!
-//! Caching a new chunk costs more CPU time than writing it, and evicts data in use. That pays only if clients read what they write.
+//! Caching a new chunk costs more CPU time than writing it, and evicts data that is in use. So caching is worthwhile only if
+//! clients read what they write.
 
 use ringfort_engine::CachePolicy;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The budget for caching large new chunks, in bytes. Once it is used up, further ones bypass the page cache. Reading any chunk
-/// from the disk resets it.
+/// How many bytes of large new chunks may enter the page cache between two chunk reads. Beyond this limit, large chunks bypass
+/// the cache until any chunk on the disk is read.
 const UNREAD_BYTES_MAX: u64 = 128 << 20;
-/// New chunks below this size may always enter the page cache. If a small chunk were first loaded into the cache by a read
-/// instead, every later read of it would cost more.
+/// The size from which a new chunk counts as large, and may have to bypass the page cache.
+///
+/// Smaller chunks are exempt. Bypassing would save a little CPU time on the write, but add about as much to every later read.
 const LARGE_BYTES: u32 = 2 << 20;
 
-/// Limits how much newly written data enters the page cache while nothing is being read. Holds the total size of the large chunks
-/// that writers have asked to cache since the last read of a chunk.
+/// Limits how much newly written data enters the page cache while nothing is being read.
+///
+/// The counter is in bytes. Each request to cache a large chunk adds the chunk's size. Reading any chunk resets the counter to
+/// zero.
 #[derive(Default)]
 pub(super) struct CacheBudget(AtomicU64);
 

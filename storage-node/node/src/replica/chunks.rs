@@ -56,9 +56,9 @@ impl DiskReplica {
         }
 
         let commit = {
-            // Check again that the partition's epoch (membership version) is the requested one, and hold the lock until the chunk
-            // is queued in the log. Otherwise a new member could start copying the partition in between, and miss an acknowledged
-            // chunk.
+            // Check the partition's epoch again, and hold the lock until the chunk is queued in the log. Without the lock, the
+            // members could change after the check. A new member could then copy the partition, and miss this chunk although it
+            // gets acknowledged.
             let memberships = self.inner.members.memberships();
             let system = BucketId::SYSTEM;
             let guard = self.guard_in(&memberships, request.to, request.partition, system)?;
@@ -157,7 +157,7 @@ impl DiskReplica {
         }
     }
 
-    /// Checks this disk's copy of a chunk. Returns whether it is damaged, in which case it is fetched from another replica.
+    /// Checks this disk's copy of a chunk, and returns `true` if it is damaged. A damaged copy is replaced from other disks.
     pub(crate) async fn verify_chunk(&self, id: ChunkId) -> Result<bool, NodeError> {
         let why = match self.has_wrong_digest(id).await {
             Ok(false) => return Ok(false),
@@ -169,8 +169,9 @@ impl DiskReplica {
         Ok(true)
     }
 
-    /// Rereads this disk's damaged fragments and copies of chunks that cannot be rebuilt, and clears the damage mark of any that
-    /// are intact now. Repair will never replace them, so this is the only way to recover from a temporary read error.
+    /// Rereads the damaged pieces that repair cannot rebuild. If a piece is intact now, its damage mark is cleared.
+    ///
+    /// The damage may have been a temporary read error. Repair never replaces these pieces, so nothing else would clear the mark.
     pub(crate) async fn recheck_lost_pieces(&self) {
         let pieces = self.rebuilds().damaged_and_lost();
         for piece in pieces {

@@ -18,14 +18,16 @@ use ringfort_wire::message::{
 const EXAMINE: usize = 4_000;
 
 impl DiskReplica {
-    /// Returns a counter for each stripe (group of partitions). It grows whenever the checksums of a partition in that stripe may
-    /// have changed, so a peer need not compare a stripe again while its counter stays the same.
+    /// Returns a change counter for each stripe. A stripe is a group of partitions.
+    ///
+    /// The counter grows whenever a partition in the stripe may have changed. While it stays the same, a peer need not compare
+    /// that stripe again.
     pub(crate) fn change_counts(&self) -> ChangeCountsReply {
         if !self.is_confirmed() {
             return ChangeCountsReply::default();
         }
-        // A new layout or a change to partition metadata can stop this disk from being a replica of any partition. So add the
-        // number of those events to every counter.
+        // Two kinds of event can affect every partition: a new layout, and a change to partition metadata. Either may end this
+        // disk's membership. So count these events in every stripe's counter.
         let of_all = self.inner.engine.fact_changes() + *self.adoptions().borrow();
         let of_each = self.inner.engine.digest_changes();
         ChangeCountsReply {
@@ -61,10 +63,10 @@ impl DiskReplica {
         Ok(DigestsReply { digests })
     }
 
-    /// Returns the partition's epoch (membership version) if this disk votes there as the replica `to`, and otherwise `None`.
+    /// Returns the partition's epoch if this disk votes there as the replica `to`, and otherwise `None`.
     ///
-    /// If `to.joined` is `ANY_EPOCH`, returns that without any check. This lets a restore from backups read disks that do not
-    /// vote.
+    /// A caller can skip the check by setting `to.joined` to `ANY_EPOCH`, and then gets `ANY_EPOCH` back. A restore from backups
+    /// does this to read disks that do not vote.
     pub(super) fn votes_as(
         &self,
         to: ringfort_ring::quorum::Replica,
@@ -78,8 +80,10 @@ impl DiskReplica {
         (!is_lost).then_some(epoch)
     }
 
-    /// Splits a scan request by whether this disk votes in each partition in the requested epoch. Returns the leaves
-    /// (subdivisions) to scan in the partitions where it does, and the indexes in `wanted` of those that it refuses.
+    /// Decides which entries of a scan request this disk will serve. It serves an entry if it votes in that partition, in the
+    /// requested epoch.
+    ///
+    /// Returns the leaves to scan, and the indexes of the refused entries in `wanted`. A leaf is a subdivision of a partition.
     fn admitted(&self, wanted: &[LeafSet]) -> (LeafMasks, Vec<u32>) {
         let mut masks = LeafMasks::new();
         let mut refused = Vec::new();

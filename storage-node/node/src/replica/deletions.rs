@@ -1,8 +1,8 @@
-//! Delays the deletion of chunks, so that reads in progress can finish. A long download can delay it further by placing a hold
-//! on its object's body.
+//! Delays the deletion of chunks, so that reads in progress can finish. A long download can extend the delay by placing a *hold*
+//! on the object's body.
 //!
-//! This state is only in memory. If a crash loses a deletion, garbage collection finds the chunk later, because each chunk
-//! records its owner. If it loses a hold, the gateway renews that within seconds.
+//! Pending deletions and holds are only in memory, so a crash loses both. Garbage collection later finds the undeleted chunks,
+//! because each chunk records its owner. Gateways renew their holds within seconds.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, Mutation};
@@ -74,8 +74,9 @@ impl Deletions {
         until.filter(|until| *until > Instant::now())
     }
 
-    /// Runs the deletions that are due, or all of them if the node is stopping. Even then it keeps the chunks that downloads
-    /// hold, because those downloads may continue on other gateways.
+    /// Runs the deletions that are due. If the node is stopping, all deletions count as due.
+    ///
+    /// A chunk that a download holds is always kept. The download may continue on another gateway after this node has stopped.
     #[boxed]
     pub(crate) async fn run_due(&self, is_stopping: bool) {
         let now = Instant::now();
@@ -98,8 +99,8 @@ impl Deletions {
         waiting.pop_first().map(|(_, chunk)| chunk)
     }
 
-    /// Deletes a chunk, or this disk's fragments of it, and returns `None`. If a download protects the chunk, keeps it and
-    /// returns the time at which that protection ends.
+    /// Deletes this disk's pieces of a chunk, unless a download has a hold on the chunk. Returns the time at which the hold ends,
+    /// or `None` if there is no hold.
     async fn delete_unless_held(&self, chunk: ChunkId) -> Option<Instant> {
         let pieces = match self.engine.pieces_of(chunk) {
             Ok(pieces) => pieces,

@@ -24,8 +24,10 @@ const AHEAD_MS_MAX: u64 = 1_000;
 /// Sorts after every key, because keys are UTF-8.
 const AFTER_ALL_KEYS: &[u8] = &[0xff];
 
-/// Tracks which event logs have changed on this disk. Holds a counter of all writes to event logs, and for each log, the
-/// counter's value when that log was last written.
+/// Tracks which event logs have changed on this disk. Each event log is identified by a `BucketId`.
+///
+/// Writes to event logs are numbered in one sequence. The `u64` is the number of the latest write. The map has the number of each
+/// log's latest write.
 #[derive(Default)]
 pub(super) struct LogChanges(Mutex<(u64, BTreeMap<BucketId, u64>)>);
 
@@ -36,7 +38,10 @@ impl LogChanges {
         logs.insert(log, *count);
     }
 
-    /// Returns the current count and, if an earlier count `seen` is given, the logs that have changed since then.
+    /// Returns the number of writes to event logs so far, and the ids of the logs that have changed.
+    ///
+    /// `seen` is the number that an earlier call returned, and changes are counted from that call. Without `seen`, the ids are
+    /// `None`.
     fn since(&self, seen: Option<u64>) -> (u64, Option<Vec<BucketId>>) {
         let (count, logs) = &*self.0.lock();
         let changed = seen.map(|seen| {
@@ -53,8 +58,10 @@ impl LogChanges {
 }
 
 impl DiskReplica {
-    /// Reports this disk's unpublished events, and the event logs that have changed since `seen`. Pass a `layout` only if the
-    /// requester has the same version. The reply then also says in which partitions this disk votes.
+    /// Reports this disk's unpublished events, and the event logs that have changed since `seen`.
+    ///
+    /// If `layout` is given, the reply also says in which partitions this disk votes. Pass it only if the requester has the same
+    /// layout version.
     pub(crate) async fn survey_feeds(
         &self,
         layout: Option<&Layout>,

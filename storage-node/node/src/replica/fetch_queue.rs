@@ -30,10 +30,10 @@ struct FetchQueue {
     order: BTreeSet<(Instant, ChunkId)>,
     /// Chunks that are damaged here, and that every other replica has reported missing.
     nowhere: BTreeSet<ChunkId>,
-    /// The chunk lists of large objects that have yet to be read. Such a list is itself stored as chunks. Reading it shows
-    /// which of the object's chunks this disk lacks.
+    /// The chunk lists that are waiting to be read. A large object stores the list of its chunks in further chunks. This disk
+    /// must read the list to learn which of the object's chunks it lacks.
     lists: VecDeque<WantedList>,
-    /// Chunks that no replica could deliver. They are lost if an object needs them.
+    /// Chunks that no replica could deliver. Such a chunk counts as lost data only if an object still refers to it.
     unfetchable: Vec<(ChunkId, ChunkOwner)>,
     /// When an overdue chunk last left the queue.
     advanced: Option<Instant>,
@@ -92,11 +92,11 @@ impl MissingChunks {
         missing.wanted.get(&chunk).is_some_and(|it| it.is_lost)
     }
 
-    /// Queues a chunk that is damaged on this disk, to be fetched from the other replicas. They are asked even if they did not
-    /// have it before.
+    /// Queues a fetch for a chunk that is damaged on this disk. The other replicas are asked again, even if they lacked the chunk
+    /// last time.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
-        // Do nothing if no replica has an intact copy. The replicas keep asking each other for such a chunk, and each request
-        // runs into the damage and ends up here. That must not remove the chunk from `nowhere`.
+        // Ignore a chunk that is already known to be lost. The other replicas keep requesting such a chunk, and each failed read
+        // calls this function. Those calls must not remove the chunk from `nowhere`.
         if self.is_lost(chunk) {
             return;
         }

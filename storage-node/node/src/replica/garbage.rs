@@ -1,6 +1,8 @@
-//! A disk's part in garbage collection (docs/internals/design/garbage.md): reporting and dropping tombstones, and raising two
-//! limits that keep delayed writes out. The disk refuses every ballot at or below a partition's *floor*, and every new write
-//! that began before its *birth bound*.
+//! A disk's part in garbage collection (docs/internals/design/garbage.md). The disk reports its tombstones, and drops them on
+//! request.
+//!
+//! Each partition also has two limits that keep delayed writes out. Ballots at or below the *floor* are refused. So are new
+//! writes that began before the *birth bound*.
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
@@ -75,11 +77,12 @@ impl DiskReplica {
         }
     }
 
-    /// Durably raises a partition's floor, the ballot at or below which this disk refuses all writes.
+    /// Durably raises a partition's floor. This disk refuses every write whose ballot is at or below the floor.
     ///
-    /// Fails if the floor is less than `age_ms` old, because it could then reject writes in progress. There is one exception. If
-    /// a wrong clock has pushed this disk's ballots far into the future, the floor may follow them there, because they would not
-    /// become old in any reasonable time (docs/internals/design/clocks.md).
+    /// The new floor must lie at least `age_ms` in the past. A more recent floor could reject writes that are in progress.
+    ///
+    /// There is one exception. Suppose that a wrong clock has pushed this disk's ballots far into the future. Waiting for those
+    /// ballots to age would take too long, so the floor may rise to them at once (docs/internals/design/clocks.md).
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,
@@ -119,8 +122,8 @@ impl DiskReplica {
 
     /// Removes each given row if it still has exactly the given ballot.
     ///
-    /// The caller must first raise the floor (the limit for refusing old ballots) on all members, so that no delayed write can
-    /// bring a row back. This disk checks its own floor, so that no caller can skip that step.
+    /// The caller must first raise the partition's floor on all members. Ballots up to the floor are refused, so no delayed write
+    /// can bring a row back. As a safeguard, this disk refuses to remove a row above its own floor.
     pub(crate) async fn drop_rows(
         &self,
         request: DropRowsRequest,
@@ -150,8 +153,8 @@ impl DiskReplica {
     ) -> Result<Result<Vec<Commit>, Refusal>, NodeError> {
         let mut commits = Vec::with_capacity(request.rows.len());
         for (key, ballot) in request.rows {
-            // The lock orders the removal against writes to the key. A later write follows the removal in the log, and an
-            // earlier one is either pending or already in `row`.
+            // Lock the key, so that the removal cannot race with a write. An earlier write is visible here, either as pending or
+            // in `row`. A later write comes after the removal in the log.
             let (shard, row) = self.lock_row(&key)?;
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -174,8 +177,9 @@ impl DiskReplica {
         Ok(Ok(commits))
     }
 
-    /// Durably raises the partition's birth bound, so that this disk refuses new writes that began before that time. Then handles
-    /// the enclosed Paxos Prepare as usual.
+    /// Durably raises the partition's birth bound, and then handles the enclosed Paxos Prepare as usual.
+    ///
+    /// The birth bound is a time. This disk refuses new writes that began before it.
     pub(crate) async fn prepare_bound(
         &self,
         request: PrepareBoundRequest,
@@ -267,13 +271,13 @@ impl DiskReplica {
         KeyState::decode(&row.state).ok()
     }
 
-    /// Returns up to `count` older versions of an object from this disk, newest first. It picks those most likely to have been
-    /// created by `owner`, the write or upload that stored a chunk.
+    /// Returns up to `count` older versions of an object from this disk, newest first. They are the versions that `owner` most
+    /// likely created. `owner` is the write or multipart upload that stored a chunk.
     ///
-    /// For a single write, the search goes backwards from shortly after the write began. For a multipart upload, it starts at the
-    /// newest version.
+    /// For a write, the search goes backwards from shortly after the write began. For a multipart upload, the search starts at
+    /// the newest version.
     pub(crate) fn own_versions(&self, owner: &ChunkOwner, count: usize) -> Vec<KeyState> {
-        /// A version is usually created within this time after its operation began.
+        /// The usual maximum delay between the start of a write and the creation of its object version.
         const SOON_MS: u64 = 1_000;
         let newest = match owner.owner {
             BodyOwner::Operation(operation) => operation.born.plus_ms(SOON_MS),

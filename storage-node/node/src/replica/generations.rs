@@ -1,8 +1,8 @@
 //! Tracks each bucket's generation on this disk. The generation is a counter that rises when the bucket is removed or its
 //! settings change (docs/internals/design/buckets.md).
 //!
-//! Once a request carries a higher generation, the disk refuses requests with lower ones. It answers that request only once the
-//! new generation is durable. The log is written in order, so by then every write admitted earlier is durable too, or has failed.
+//! When a request brings a higher generation, the disk at once starts refusing lower ones. It writes the new generation to its
+//! log, and only then answers the request. The log is written in order, so by then all earlier writes are durable or have failed.
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::{Commit, Engine, EngineError, Mutation};
@@ -17,8 +17,9 @@ pub(super) struct Generations {
     shown: RwLock<HashMap<BucketId, Generation>>,
 }
 
-/// A lock that keeps every bucket's generation (settings version) from rising. A write takes it before checking its own
-/// generation, and holds it until the write is queued in the log.
+/// A lock guard that freezes the generations of all buckets. A generation is the version of a bucket's settings.
+///
+/// A write holds this guard from its generation check until the write is queued in the log.
 pub(super) struct Admission<'a> {
     shown: RwLockReadGuard<'a, HashMap<BucketId, Generation>>,
 }

@@ -13,8 +13,9 @@ use std::time::Duration;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
-/// How often a disk that accepts writes raises its horizon (the stored time limit on its promises), even if no promise requires
-/// that. A rolled-back snapshot of the disk can then be recognised by its lower horizon.
+/// How often a disk raises its horizon while it is being written to. The horizon is the disk's stored time limit on promises.
+///
+/// The horizon rises even if no promise requires that. This way, a rolled-back snapshot can be recognised by its lower horizon.
 const RAISE_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct HorizonKeeper {
@@ -45,14 +46,15 @@ impl Shared {
     }
 }
 
-/// Stores a safe horizon (time limit on all promises) when a disk opens and its stored horizon may be lost. The file `anchor` has
-/// two slots for the horizon, and this is called if one is damaged. Blocks.
+/// Stores a new horizon when a disk opens and its latest horizon may be lost. The horizon is an upper limit on the times of all
+/// promised ballots. Blocks.
 ///
-/// This release writes each horizon to both slots before it relies on it. Earlier releases wrote only one slot, which may be the
-/// damaged one. They promised no further ahead than their clock allowed, so the current clock gives a safe limit.
+/// The file `anchor` has two slots for the horizon. Call this if one slot is damaged. The current release writes both slots, but
+/// earlier releases wrote only one, possibly the damaged one. Their promises were limited by the clock, so the current time gives
+/// a safe horizon.
 ///
-/// The new horizon must be durable before other nodes see it. Otherwise the next start would find a lower one, and the disk would
-/// look like a rolled-back snapshot.
+/// The new horizon must be durable before other nodes see it. Otherwise it could fall at the next start, and the disk would look
+/// like a rolled-back snapshot.
 pub(super) fn cover_bad_slot(
     engine: &Engine,
     now_ms: u64,
@@ -88,8 +90,10 @@ impl HorizonKeeper {
         self.shared.state.lock().wait_ms(now_ms, max_skew_ms)
     }
 
-    /// Whether a ballot with the time `wanted` may be promised at once, because it is within the horizon (the stored time limit
-    /// on promises). If it is close to that limit, this also starts raising the horizon in the background.
+    /// Whether a ballot with the time `wanted` may be promised at once. It may if `wanted` is within the horizon, the disk's
+    /// stored time limit on promises.
+    ///
+    /// If `wanted` is close to the horizon, this also starts raising the horizon in the background.
     pub(super) fn covers(&self, wanted: Timestamp) -> bool {
         let state = *self.shared.state.lock();
         if !state.covers(wanted) {
@@ -129,11 +133,11 @@ impl HorizonKeeper {
         is_covered && self.shared.was_raised_recently()
     }
 
-    /// Raises the horizon (the stored time limit on promises) to cover `wanted`, or by one tick if it has not risen for a second.
-    /// Call this after accepting a write.
+    /// Raises the horizon to at least `wanted`, after a write was accepted. The horizon is the disk's stored time limit on
+    /// promises. If it is high enough but has not risen for a second, it is raised by one tick.
     ///
-    /// A rolled-back snapshot of a disk is recognised by its lower horizon, so the horizon must rise as data is written. Promises
-    /// usually raise it, but some writes, such as repairs, come without one.
+    /// The horizon must keep rising as data is written, because a lower horizon is what exposes a rolled-back snapshot. Most
+    /// writes raise the horizon with their promise, but repairs may come without a promise.
     pub(super) async fn raise_after_accept(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
         if self.shared.was_raised_recently() {

@@ -1,9 +1,12 @@
 //! A disk's part in moving a partition (docs/internals/design/moves.md). A new member stores the partition's rows and chunks, an
 //! old member sends them, and a former member deletes its data.
 //!
-//! Every step is durable before the next begins, and each may be repeated after a crash. A new member first stores the limits by
-//! which the old members refuse outdated writes, then records that it has joined, and finally that it has copied everything
-//! ("synced").
+//! A new member takes three steps:
+//! 1. It stores the old members' limits on outdated writes.
+//! 2. It records that it has joined.
+//! 3. It copies all data, and records that it is "synced".
+//!
+//! Each step is durable before the next begins, and may be repeated after a crash.
 
 use super::{DiskReplica, node_error};
 use futures_util::future::try_join_all;
@@ -39,9 +42,11 @@ pub(crate) struct Learning {
     pub(crate) old: Vec<Replica>,
 }
 
-/// The limits that a new member takes over before it votes, so that it refuses the same outdated writes as the old members. It
-/// refuses ballots up to `floor`, and new writes that began before `bound`. Each is the highest value among a majority of the old
-/// members.
+/// The limits that a partition's new member copies from the old members before it votes. With these limits, the new member
+/// refuses the same outdated writes as the old members.
+///
+/// Ballots up to `floor` are refused, and so are new writes that began before `bound`. Each limit is the highest value found on a
+/// majority of the old members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Adoption {
     pub(crate) floor: Ballot,
@@ -81,15 +86,17 @@ impl DiskReplica {
         learning
     }
 
-    /// Whether this disk has yet to learn from the old members which outdated writes to refuse (an [`Adoption`]). It may not vote
-    /// in the partition until then.
+    /// Whether this disk still needs an [`Adoption`] for the partition. An adoption comes from the old members, and says which
+    /// outdated writes to refuse. The disk may not vote without one.
     pub(crate) fn must_adopt(&self, learning: &Learning) -> bool {
         let facts = self.inner.engine.partition(learning.partition);
         facts.joined < learning.own.joined
     }
 
-    /// Returns the limits by which this disk refuses outdated writes, for a new member to take over. A partition's entry is
-    /// `None` unless this disk votes there in exactly the requested epoch (membership version).
+    /// Returns this disk's limits on outdated writes, so that a partition's new member can copy them.
+    ///
+    /// A partition's limits are returned only if this disk votes there in exactly the requested epoch. Otherwise the entry is
+    /// `None`.
     pub(crate) fn sync_facts(
         &self,
         request: &SyncFactsRequest,
@@ -102,8 +109,8 @@ impl DiskReplica {
         }
 
         let engine = &self.inner.engine;
-        // Check the epochs first, and read the horizon (time limit on promises) afterwards. Once the disk is in the requested
-        // epoch, it makes no more promises in earlier ones, so the horizon covers all of those.
+        // The reply's horizon must be an upper limit on all promises from earlier epochs. So check the epochs first, and read the
+        // horizon afterwards. A disk that has reached the requested epoch makes no more promises in earlier ones.
         let facts = request.replicas.iter().map(|(to, partition, epoch)| {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             is_this.then(|| {
@@ -279,11 +286,11 @@ impl DiskReplica {
         }
     }
 
-    /// Makes this disk a voting member of new partitions. It first stores the limits by which the old members refuse outdated
-    /// writes, and then records that it has joined.
+    /// Makes this disk a voting member of the given partitions. The disk first stores the old members' limits on outdated writes,
+    /// and then records that it has joined.
     ///
-    /// The disk refuses all writes with ballots up to each adoption's `floor`. That covers every ballot that the old members may
-    /// have promised, so this disk keeps their promises. Only rows that it copies from them may have lower ballots.
+    /// Each `floor` is at least as high as any ballot that the old members have promised. The disk refuses writes up to that
+    /// floor, and so honours their promises. Rows that are copied from the old members are exempt.
     pub(crate) async fn adopt_as_new(
         &self,
         adoptions: &[(Learning, Adoption)],
@@ -316,8 +323,10 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably raises the limits by which this disk refuses outdated writes. Each partition has a floor for a write's ballot and
-    /// a bound for its start time, and each bucket has a generation (settings version). Never lowers any of them.
+    /// Durably raises the limits that make this disk refuse outdated writes. No limit is ever lowered.
+    ///
+    /// `adoptions` has the limits for partitions, which apply to a write's ballot and start time. `generations` has the limits
+    /// for buckets, which apply to the version of a bucket's settings.
     pub(crate) async fn adopt_facts(
         &self,
         adoptions: &[(Learning, Adoption)],
@@ -356,8 +365,10 @@ impl DiskReplica {
         Ok(row.is_some_and(|row| row.ballot >= ballot))
     }
 
-    /// Stores a row that was copied from another disk. Its value is already agreed, so the checks that refuse writes with low
-    /// ballots do not apply. If this disk has a newer value, nothing changes, because the engine keeps the highest ballot.
+    /// Stores a row that was copied from another disk. The replicas have already agreed on this row, so it is not refused for a
+    /// low ballot.
+    ///
+    /// If this disk has a newer row for the key, the engine keeps the newer row.
     pub(crate) async fn copy_row(
         &self,
         learning: &Learning,
@@ -383,7 +394,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Durably records that everything has been copied.
+    /// Durably records that this disk has copied all data of the given partitions.
     pub(crate) async fn note_synced(&self, learning: &[Learning]) -> Result<(), EngineError> {
         let commits: Vec<_> = learning
             .iter()
@@ -400,13 +411,14 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Starts voting in the partitions that `unsafe-recover` has assigned to this disk without a majority to copy from, and
-    /// returns how many. Skips those that are still being copied under the previous layout (`copying`).
+    /// Starts voting in the partitions that `unsafe-recover` has assigned to this disk, and returns their number. These
+    /// partitions have no majority left to copy from. Partitions in `copying` are skipped, because they are still being copied
+    /// under the previous layout.
     ///
-    /// The disk keeps the rows that it can read, except in two cases, in which it starts empty:
+    /// The disk normally keeps the rows that it can read. It starts empty in two cases:
     /// - No member of the partition survived.
-    /// - A member survived that joined before this disk. This disk had then not copied anything yet, so its rows are from an
-    ///   earlier time as a member, and would bring deleted data back.
+    /// - A surviving member joined before this disk did. Then this disk has not copied anything yet. Any rows here are left over
+    ///   from an earlier membership, and would bring deleted data back.
     pub(crate) async fn begin_recovered(
         &self,
         layout: &Layout,
@@ -448,10 +460,10 @@ impl DiskReplica {
         Ok(new.len())
     }
 
-    /// Returns, in order, the partitions that have moved away for good but still have data on this disk.
+    /// Returns the partitions that have moved away for good but still have data on this disk, in order.
     ///
-    /// Excludes partitions that `unsafe-recover` took from this disk. Their new members did not copy from it, so it may have
-    /// the last copy.
+    /// Partitions that `unsafe-recover` took from this disk are left out. Their data was never copied to the new members, so this
+    /// disk may hold the last copy.
     pub(crate) fn left_behind(&self, layout: &Layout) -> Vec<(PartitionId, PartitionFacts)> {
         let mut left = Vec::new();
         let own = layout.disk(self.id());
@@ -462,8 +474,8 @@ impl DiskReplica {
         for number in 0..layout.partition_count() {
             let partition = PartitionId(number);
             let Some(row) = layout.row(partition) else {
-                // The partition no longer exists, because its pool (set of erasure-coded partitions) has been dropped. This disk
-                // may still hold some of its chunks, if it was out of service then or had only just left the partition.
+                // The partition no longer exists, because it belonged to an erasure-coded pool that was dropped. Chunks may
+                // remain here if, at the time, this disk was out of service or had just left the partition.
                 if !self.inner.engine.digest(partition).chunks.is_empty() {
                     left.push((partition, self.inner.engine.partition(partition)));
                 }

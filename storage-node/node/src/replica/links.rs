@@ -80,13 +80,15 @@ impl DiskReplica {
     }
 }
 
-/// Returns the id of the stored data whose bytes `id` can share, when the chunk `source` is duplicated. For example, if `id` is
-/// fragment 2 of the new chunk, that is fragment 2 of `source`. Returns `None` if they cannot share bytes.
+/// Returns the piece of the chunk `source` that corresponds to `id`, a piece of its duplicate. For example, fragment 2 of the
+/// duplicate corresponds to fragment 2 of `source`.
+///
+/// Returns `None` if the two cannot share their bytes on disk.
 fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     let piece = match (PieceId::parse(source.0), PieceId::parse(id.0)) {
         (None, None) => source,
-        // Small chunks cannot share bytes. They are stored on only some of the members, depending on their id, so the new chunk
-        // may belong on other disks than its source.
+        // Small chunks cannot share bytes. A small chunk is stored on only some members, which are chosen by its id. So the new
+        // chunk and its source may belong on different disks.
         (Some(source), Some(id))
             if source.piece() == Piece::Whole && id.piece() != Piece::Small =>
         {
@@ -97,14 +99,15 @@ fn source_piece(source: ChunkId, id: ChunkId) -> Option<ChunkId> {
     (piece != id).then_some(piece)
 }
 
-/// Whether the data stored under the id `piece` really is `chunk`, or the right fragment of it. `held` is the metadata of the
-/// stored data.
+/// Checks that stored data matches `chunk`. `piece` is the id of the stored data, and `held` is its metadata.
+///
+/// If `piece` is the id of a fragment, the data must be that fragment of `chunk`. Otherwise the data must be the whole chunk.
 fn is_piece_of(chunk: &ChunkRef, piece: ChunkId, held: &ChunkFacts) -> bool {
     let Some(Piece::Fragment(index)) = PieceId::parse(piece.0).map(PieceId::piece) else {
         return (held.len_bytes, held.digest) == (chunk.len, chunk.digest);
     };
-    // The fragment's expected digest is unknown, because `chunk` has only the digest of the whole. But a fragment's digest
-    // encodes its index, and identifies its chunk by salt and length, so compare those.
+    // The digests cannot be compared directly: `chunk` has the digest of the whole chunk, and `held` that of a fragment. But a
+    // fragment's digest also encodes the fragment's index, and identifies the chunk by salt and length. Compare those instead.
     let chunk_seal = ChunkSeal::parse(&chunk.digest, chunk.len);
     let fragment_seal = FragmentSeal::parse(&held.digest, held.len_bytes);
     chunk_seal

@@ -122,11 +122,10 @@ pub(super) async fn walking<T: Send + 'static>(
 }
 
 impl DiskReplica {
-    /// Checks that a request for one shard has the current epoch (membership version) of its partition, and the current
-    /// generation (settings version) of its bucket.
+    /// Checks that a request for one shard is up to date. Both the partition's epoch and the bucket's generation must be current.
     ///
-    /// If this disk is no longer a replica of the shard, this returns a refusal that repeats the request's epoch. An error would
-    /// fail the request for all other shards on this node too.
+    /// If this disk no longer holds the shard, the result is a refusal with the request's own epoch. It is not an error, because
+    /// an error would fail the request for this node's other shards too.
     fn admit_shard(
         &self,
         bucket: BucketId,
@@ -153,8 +152,10 @@ impl DiskReplica {
         }
     }
 
-    /// Raises a bucket's generation (settings version) on this disk, so that requests based on older settings are refused.
-    /// Returns a refusal if this request's own generation or partition epoch is wrong for the shard.
+    /// Raises a bucket's generation on this disk. The generation is the version of the bucket's settings, and the disk refuses
+    /// requests with an older one.
+    ///
+    /// Returns a refusal if the disk already has a newer generation, or if `claim` has the wrong epoch for its partition.
     pub(crate) async fn raise(
         &self,
         request: &RaiseRequest,
@@ -260,7 +261,7 @@ pub(super) struct ListingItem {
     state: Option<Box<KeyState>>,
 }
 
-/// The numbers of entries at which a page is full.
+/// The limits on the number of entries in one page of a listing.
 #[derive(Clone, Copy)]
 pub(super) struct PageLimits {
     /// The limit for entries that a client would see.
@@ -298,8 +299,9 @@ impl Walk {
         }
     }
 
-    /// Returns the next row in key order across all disks. Its shard is `None` if that shard was not requested from the row's
-    /// disk, in which case the row must not be listed.
+    /// Returns the next row in key order across all disks, and the row's shard.
+    ///
+    /// Each disk is asked for only some shards. A row from any other shard comes with `None`, and must not be listed.
     fn next(
         &mut self,
         request: &ListRequest,
@@ -312,8 +314,10 @@ impl Walk {
         };
         let shard = placement::shard_of(key, request.shard_count);
         let is_asked = |cursor: &Cursor| cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
-        // Several disks may hold this key, but only the row of the disk that was asked for its shard gets listed. Return that row
-        // first. Otherwise the page could end just before it, and the next page would start after the key and miss it.
+        // Several disks may hold this key, but only one was asked to list the key's shard. Return that disk's row first.
+        //
+        // Suppose that another disk's row came first, and the page ended there. The next page would start after this key, so the
+        // key would never be listed.
         let holds = |cursor: &Cursor| cursor.head() == Some(key);
         let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
         let index = asked.or_else(|| self.cursors.iter().position(holds));
@@ -329,8 +333,10 @@ impl Walk {
         }
     }
 
-    /// Passes each requested row to `see`, which returns its size in bytes. Returns where the walk stopped, or `None` if it
-    /// reached the end.
+    /// Runs the walk, and calls `see` for each requested row. `see` must return the number of bytes that the row adds to the
+    /// page.
+    ///
+    /// Returns the position at which the walk stopped, or `None` if it reached the end.
     pub(super) fn run(
         mut self,
         request: &ListRequest,
@@ -363,8 +369,8 @@ impl Walk {
                 continue;
             }
 
-            // If only rows with uploads are wanted, the index may return others too, depending on when it was last checkpointed.
-            // Filter those out, so that equal replicas send the same rows.
+            // A sparse listing wants only the rows that have multipart uploads. The index may return other rows too, depending on
+            // its last checkpoint. Skip those rows, so that replicas with the same data send the same reply.
             let is_wanted = !is_sparse(request) || mentions_uploads(&row.state);
             let Some(shard) = shard.filter(|_| is_wanted) else {
                 position = After::Key(row.key.into());

@@ -1,16 +1,19 @@
-//! Detects a disk whose files were copied while it was running, which otherwise looks like a disk after a crash
-//! (docs/internals/design/restores.md).
+//! Detects a disk whose files were copied while it was running (docs/internals/design/restores.md). Without this check, such a
+//! copy would look like a disk after a crash.
 //!
-//! While a disk runs, one file (the note) contains the creation time of another (the witness). Copying gives the witness a new
-//! creation time, so the two no longer match. All functions block.
+//! While a disk runs, the file `NOTE` contains the creation time of the file `WITNESS`. Copying gives `WITNESS` a new creation
+//! time, which no longer matches `NOTE`.
+//!
+//! All functions here block.
 
 use ringfort_control::file::{self, Secrecy};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 const NOTE: &str = "member/running";
-/// An empty file whose creation time reveals whether the folder was copied. Each start and stop creates it anew, so that a
-/// backup that is copied over the original folder is detected too.
+/// An empty file whose creation time reveals whether the disk's folder was copied.
+///
+/// The file is recreated at every start and stop. This also exposes a backup that is copied back over the original folder.
 const WITNESS: &str = "member/witness";
 
 /// Returns a file's creation time as text, if the file system records it. A file system snapshot preserves that time, but copying
@@ -27,8 +30,10 @@ pub(super) fn is_live_copy(disk: &Path) -> bool {
     !file::read(&disk.join(NOTE)).is_ok_and(|noted| noted.is_none_or(is_own))
 }
 
-/// Records in the file `NOTE` whether the disk is running. When the disk stops, the file is emptied instead of deleted, because a
-/// backup tool that never deletes files would keep the outdated one.
+/// Records in the file `NOTE` whether the disk is running.
+///
+/// When the disk stops, the file is emptied, not deleted. Some backup tools never delete files, so their backup would keep saying
+/// that the disk is running.
 pub(super) fn note_running(disk: &Path, is_running: bool) {
     let write =
         |name: &str, bytes: &[u8]| file::write_durably(&disk.join(name), bytes, Secrecy::Plain);

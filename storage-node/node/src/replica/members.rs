@@ -1,11 +1,11 @@
-//! Tracks which partitions this disk is a member of, and whether it votes (takes part in reads and writes) in each.
+//! Tracks which partitions this disk is a member of, and whether it votes in each. To *vote* is to take part in reads and writes.
 //!
-//! A partition's *epoch* is a version number that rises when its members change, and each request names one. The disk stores an
-//! epoch before it serves any request with it, and from then on refuses older ones (docs/internals/design/moves.md). While it
-//! writes a new epoch, the membership is *closed* and requests wait.
+//! A partition's *epoch* is a number that rises when its members change (docs/internals/design/moves.md). Every request carries
+//! an epoch. The disk writes a new epoch to its log before serving it, and then refuses older epochs. During that write, the
+//! membership is *closed* and requests wait.
 //!
-//! The epoch's record follows all earlier writes in the log, so those are durable before the first reply in the new epoch.
-//! Otherwise a new member that copies the partition could miss a write that was still queued.
+//! The log is written in order. So all writes of the old epoch are durable before the first reply in the new epoch. Otherwise a
+//! new member could copy the partition, and miss a write that was still queued.
 
 use super::PoolSlot;
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -96,8 +96,10 @@ impl LockedMemberships<'_> {
 }
 
 impl Members {
-    /// Applies a layout. For each partition whose epoch (membership version) has risen, this suspends requests, stores the new
-    /// epoch, and then resumes serving. A partition never goes back to an epoch below the stored one.
+    /// Applies a layout to this disk's memberships.
+    ///
+    /// A partition's epoch rises when its members change. For each such partition, this suspends requests, stores the new epoch,
+    /// and resumes serving. A stored epoch is never lowered.
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
 
@@ -166,8 +168,8 @@ impl Members {
                         .is_none_or(|old| old.epoch <= membership.epoch),
                     "the epoch of partition {partition} must not fall"
                 );
-                // This disk may have finished joining the partition since `next` was computed. If so, let it vote now, because
-                // `open` will not be called again.
+                // `next` may be stale: this disk may have finished joining the partition meanwhile. In that case, grant the vote
+                // here. `open` normally grants it, but is not called a second time.
                 let has_joined =
                     || engine.partition(*partition).joined == membership.replica.joined;
                 if membership.standing == Standing::New && has_joined() {
@@ -223,8 +225,8 @@ impl Members {
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut memberships = self.memberships.write();
         let membership = memberships.get_mut(&partition);
-        // A normal join counts only if the partition's epoch (membership version) has not changed meanwhile. A disk that has
-        // merged restored backups may start voting in any epoch.
+        // The partition must still be in `epoch`, the epoch in which the disk began to join. The exception is a disk that has
+        // merged restored backups, which may start voting in any epoch.
         let membership = membership.filter(|it| it.epoch == epoch || merges(replica.joined));
         match membership.filter(|it| it.replica == replica) {
             Some(membership) if membership.standing == Standing::New => {
@@ -322,8 +324,8 @@ impl Members {
 
     /// Whether this disk should fetch the partition's chunks when it finds them missing.
     ///
-    /// False for a new member that does not vote yet. It will copy all chunks anyway, and if its move were cancelled first,
-    /// nothing would ever delete the chunks that it had fetched.
+    /// A new member should not fetch until it votes. It will copy all chunks anyway. Also, the partition's move may be cancelled
+    /// before then, and nothing would ever delete the fetched chunks.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
         let memberships = self.memberships.read();
         let membership = memberships.get(&partition);
@@ -399,8 +401,10 @@ impl Members {
 pub(crate) struct Basis {
     layout: (Era, u64),
     fact_changes: u64,
-    /// The number of layouts that the disk has applied. `fact_changes`, which counts writes of partition metadata, is not enough,
-    /// because the memberships in memory change a moment after those writes.
+    /// The number of layouts that the disk has applied.
+    ///
+    /// `fact_changes` alone is not enough. It rises when partition metadata is written, but the memberships in memory change a
+    /// moment later.
     adopted: u64,
 }
 
@@ -434,8 +438,8 @@ impl Progress {
             if is_over {
                 progress.lost.push((disk, partition, joined));
             }
-            // While a disk refills a partition that it lost, the layout still lists it as an old member too. Report that old
-            // replica as lost.
+            // A disk that is refilling a lost partition appears twice in the layout, as an old and as a new member. Report the
+            // old member as lost.
             if let RowMembers::Joint { old, .. } = &row.members {
                 let before = old.iter().find(|member| member.disk == at);
                 let before = before.filter(|member| member.joined < joined);
@@ -499,8 +503,8 @@ fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<
     }
 }
 
-/// If `unsafe-recover` has given up this disk, returns the cut-off: all its memberships that began at or before this epoch are
-/// revoked. Otherwise returns 0.
+/// Returns the epoch at which `unsafe-recover` gave up this disk, or 0 if the disk has not been given up. The disk may no longer
+/// vote in any partition that it joined at or before that epoch.
 fn given_up(layout: &Layout, disk: DiskId) -> Epoch {
     let entry = layout.disk(disk).map(|(_, entry)| entry);
     let entry = entry.filter(|entry| entry.standing == DiskStanding::Out);
@@ -519,8 +523,8 @@ fn submit_endings(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit
     lost.collect()
 }
 
-/// Queues the log records for applying a layout. They store each new epoch (membership version) in `rising`, and that this disk
-/// has joined each newly created partition that it is an initial member of.
+/// Queues the log records for applying a layout. Each partition in `rising` gets an `Epoch` record. A newly created partition
+/// gets a `Joined` record if this disk is one of its first members.
 fn submit_epochs_and_joins(
     engine: &Engine,
     layout: &Layout,

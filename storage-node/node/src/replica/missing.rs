@@ -33,8 +33,8 @@ enum NotFetched {
 
 enum FetchOutcome {
     Here,
-    /// No other member has the chunk. Holds the write or upload that stored it, if that is known and the chunk belongs on this
-    /// disk.
+    /// No other member has the chunk. The value is the chunk's owner, meaning the write or upload that stored it. The value is
+    /// `None` if the owner is unknown, or the chunk does not belong on this disk.
     NobodyHas(Option<ChunkOwner>),
     NotYet,
 }
@@ -92,8 +92,10 @@ impl DiskReplica {
         }
     }
 
-    /// Queues a chunk for repair if it belongs on this disk and is missing. An erasure-coded chunk is also queued if the disk has
-    /// an extra fragment or copy of it to delete. Returns whether there is something that repair can do.
+    /// Queues a chunk for repair if it belongs on this disk and is missing. An erasure-coded chunk is also queued if the disk
+    /// holds an extra piece that should be deleted.
+    ///
+    /// Returns `true` if the chunk needs repair, unless it is already known to be beyond repair.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
         if let Some(id) = PieceId::parse(chunk.id.0)
             && let Some(slot) = self.slot_for(id)
@@ -191,8 +193,8 @@ impl DiskReplica {
         self.inner.missing.mark_lost(chunk)
     }
 
-    /// Removes a chunk that no other member has from the fetch queue. If this disk has a damaged copy, remembers that it is the
-    /// only one.
+    /// Stops trying to fetch a chunk, because no other replica has it. If this disk has a damaged copy, that copy is recorded as
+    /// the only one.
     pub(crate) fn write_off(&self, chunk: ChunkId) {
         if self.has_chunk(chunk) {
             self.inner.missing.note_nowhere(chunk);

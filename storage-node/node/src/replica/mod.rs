@@ -1,8 +1,10 @@
-//! One disk as a replica: it votes on the values of its keys (registers, in Paxos terms) and stores chunks.
+//! One disk as a replica. A replica stores chunks, and votes on the values of its keys with Paxos.
 //!
-//! The acceptor in `ring` decides how to vote, and the engine stores the result. This layer calls them in the order that the
-//! protocol needs. Before it promises a ballot, it records a time at or above that ballot on disk (the horizon). It
-//! acknowledges an Accept only after the fsync, and it reports only durable state.
+//! The acceptor in `ring` decides how to vote, and the engine stores the result. This module calls both in the order that the
+//! protocol needs:
+//! - A ballot is promised only once the horizon has reached it. The horizon is a time that is stored on disk.
+//! - An Accept is acknowledged only after the fsync.
+//! - Replies report only durable state.
 
 mod backlog;
 mod cache_budget;
@@ -105,8 +107,8 @@ impl DiskReplica {
             cover_bad_slot(&engine, environment.now_ms(), max_skew_ms)?;
         }
 
-        // After a restore, `mark.rows` lists the partitions that this disk belonged to, according to the layout file in its
-        // backup. That file may be older or newer than the backup's log, so keep only the entries that the log agrees with.
+        // After a restore, `mark.rows` lists this disk's partitions. The list comes from the backup's layout file, which may be
+        // older or newer than the backup's log. Keep only the entries that match the log.
         start.mark.lock().rows.retain(|partition, past| {
             let facts = engine.partition(*partition);
             !start.was_restored || (facts.epoch, facts.joined) == (past.epoch, past.joined)
@@ -157,11 +159,12 @@ impl DiskReplica {
         &self.inner.deletions
     }
 
-    /// Applies a cluster layout: stores the epoch (membership version) of each of this disk's partitions, and then serves
-    /// requests in those epochs.
+    /// Applies a cluster layout to this disk. The disk stores the layout's epoch for each of its partitions, and then serves
+    /// requests in that epoch.
     ///
-    /// Does nothing until the cluster has confirmed this start. If the layout shows that another copy of the disk has started
-    /// since, this copy stops answering.
+    /// Does nothing until the cluster has confirmed the disk's current start-up.
+    ///
+    /// The layout may show that a clone of this disk has started since then. In that case, this disk stops answering.
     pub(crate) async fn adopt_layout(&self, layout: &Layout) -> Result<(), EngineError> {
         if !self.is_confirmed() {
             return Ok(());
@@ -224,8 +227,10 @@ impl DiskReplica {
         }
     }
 
-    /// Whether the disk may have lost acknowledged data, so that it must never serve again under the same id. Any other fault
-    /// that [`DiskReplica::why_out_of_service`] reports may be fixed by a restart or by other disks.
+    /// Whether the disk may have lost acknowledged data. Such a disk must never serve again under the same id.
+    ///
+    /// This is the only permanent fault. The others in [`DiskReplica::why_out_of_service`] may be fixed by a restart, or with
+    /// help from other disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }
@@ -235,8 +240,10 @@ impl DiskReplica {
         self.inner.horizon.granted_up_to()
     }
 
-    /// Builds this disk's request to be confirmed as up to date, and not an outdated copy such as a rolled-back snapshot. If it
-    /// has already been found outdated, `given_up` is the layout version that was passed to [`DiskReplica::give_up`].
+    /// Builds the claim that this disk sends at startup. The claim asks the cluster to confirm that the disk is not an outdated
+    /// copy, such as a rolled-back snapshot.
+    ///
+    /// If the disk has been reset with [`DiskReplica::give_up`], pass that call's `version` as `given_up`.
     pub(crate) fn claim(&self, given_up: Option<Epoch>) -> DiskClaim {
         DiskClaim {
             disk: self.id(),
@@ -247,11 +254,11 @@ impl DiskReplica {
         }
     }
 
-    /// Durably ends this disk's membership in every partition that it joined up to layout `version`. Call this if the disk is an
+    /// Durably removes this disk from all partitions that it joined in layout `version` or earlier. Call this if the disk is an
     /// outdated copy, such as a rolled-back snapshot.
     ///
-    /// Also raises the disk's stored time limit on promises to at least `horizon`, the value that other nodes have seen from the
-    /// newer copy. A lower limit would make the disk look outdated at its next start too.
+    /// This also raises the disk's horizon, its stored time limit on promises. `horizon` is the value that the newer copy of the
+    /// disk has reported. With a lower horizon, this disk would look outdated again at its next start.
     pub(crate) async fn give_up(
         &self,
         partitions: u32,
@@ -325,8 +332,8 @@ impl DiskReplica {
 
     /// Runs one step of compaction, whose work is limited by `max_bytes`.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        /// For how long after a backup the disk keeps freeing space for the next one (35 days). A backup needs spare space,
-        /// because it pins the disk's files so that they cannot be deleted.
+        /// How long after a backup the disk expects another one (35 days). During that time, compaction keeps freeing space. The
+        /// space is needed because no file can be deleted while a backup runs.
         const NEXT_PIN_WITHIN_MS: u64 = 35 * 86_400_000;
         let now_ms = self.inner.environment.now_ms();
         let pin = self.engine().check_pin(now_ms).await?;
@@ -480,8 +487,10 @@ pub(crate) fn node_error(error: EngineError) -> NodeError {
     NodeError::new(code, error.to_string())
 }
 
-/// Builds the refusal for a request that names the wrong epoch (membership version) of its partition. `past`, the ballot that a
-/// retry would have to exceed, is zero because the refusal is not about any one key.
+/// Builds the refusal for a request that has the wrong epoch for its partition.
+///
+/// `past` normally tells the writer which ballot to exceed for its key. Here it is zero, because the refusal concerns the whole
+/// partition.
 fn stale_epoch(guard: &Guard) -> Refusal {
     Refusal {
         reason: Reason::Epoch,

@@ -68,16 +68,20 @@ impl DiskReplica {
         own_piece(slot, chunk).is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
     }
 
-    /// Whether this disk holds exactly what it should of an erasure-coded chunk: its own fragment or copy (if it is assigned
-    /// one), undamaged, and nothing else. Returns `false` if the lookup fails.
+    /// Whether an erasure-coded chunk needs no repair on this disk. The disk's assigned piece, if any, must be present and
+    /// undamaged. The disk must hold no other piece of the chunk.
+    ///
+    /// Returns `false` if the lookup fails.
     pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
         let own = own_piece(slot, chunk);
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
     }
 
-    /// Deletes a chunk's extra pieces (fragments or whole copies that do not belong on this disk), and returns how many. The
-    /// caller must have checked that every member holds its own piece. `epoch` is the partition's membership version at that
+    /// Deletes the pieces of a chunk that do not belong on this disk, and returns their number. A piece is a fragment or a whole
+    /// copy.
+    ///
+    /// The caller must have checked that every member holds its own piece. `epoch` is the partition's epoch at the time of that
     /// check.
     pub(crate) async fn trim(
         &self,

@@ -51,9 +51,10 @@ impl PoolSlot {
             .sum()
     }
 
-    /// Compares the checksums of two members, allowing for the fact that they store different fragments. The result has a value
-    /// for each leaf (subdivision of the partition). It is zero if both members hold their share of the same chunks, and this
-    /// member holds nothing extra.
+    /// Compares the checksums of two members, and returns the difference for each leaf. A leaf is a subdivision of the partition.
+    ///
+    /// The members store different fragments of each chunk, and the comparison corrects for that. A difference is zero if both
+    /// hold their pieces of the same chunks, and this member holds nothing extra.
     pub(crate) fn difference(self, mine: &Leaves, other: Self, theirs: &Leaves) -> Leaves {
         let mut difference = Leaves::default();
         for (leaf, (mine, theirs)) in mine.sums().iter().zip(theirs.sums()).enumerate() {
@@ -93,8 +94,9 @@ mod tests {
         }
     }
 
-    /// Starts from a healthy partition, and applies `change` to what the member at index `changed` holds. Returns whether
-    /// comparing each member's checksums with the next member's reveals the change.
+    /// Whether comparing the members' checksums detects a change to one member of a healthy partition.
+    ///
+    /// `change` edits the pieces of the member at index `changed`. Each member is then compared with the next.
     fn is_noticed(changed: u8, change: impl Fn(&mut Vec<PieceId>)) -> bool {
         let sums = |slot: PoolSlot| {
             let chunks = (0..80).map(|n| {

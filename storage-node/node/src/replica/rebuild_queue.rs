@@ -1,8 +1,9 @@
-//! The queue of erasure-coded chunks for which a disk has to rebuild its piece (a fragment or whole copy), or delete (trim)
-//! pieces that do not belong on it. It is only in memory, because sweeps and scrubs find these chunks again.
+//! The queue of erasure-coded chunks that need repair on one disk. A repair rebuilds the disk's piece of the chunk, or deletes
+//! pieces that do not belong there. A piece is a fragment or a whole copy.
 //!
-//! Each chunk is first ranked, by asking the members which pieces they hold. Chunks with the least redundancy are then rebuilt
-//! first.
+//! Each chunk is first ranked, by asking the members which pieces they hold. Chunks with the least redundancy are rebuilt first.
+//!
+//! The queue is only in memory. After a restart, sweeps and scrubs find the chunks again.
 
 use super::backlog::{QueueBacklog, owed_from};
 use ringfort_ring::piece::{Piece, PieceId};

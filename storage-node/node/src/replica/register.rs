@@ -133,8 +133,7 @@ impl DiskReplica {
             ..
         } = &request;
         self.adopt_generation(key.bucket, claim.generation).await?;
-        // A full disk refuses only new writes that need space. Repairs always proceed. They are recognised by having no `born`
-        // time, which is when a new write began.
+        // A full disk refuses new writes that need space, but lets repairs through. Only a new write has a `born` time.
         if claim.born.is_some()
             && AcceptRequest::takes_room(key, state.len(), body.len())
             && self.inner.engine.is_full()
@@ -213,11 +212,11 @@ impl DiskReplica {
                 return Ok(AdmissionOutcome::Answered(AcceptReply::Accepted));
             }
             (Accepting::AlreadyQueued, Some(fate)) => return Ok(AdmissionOutcome::OnItsWay(fate)),
-            // A queued Accept is always marked as pending, and both were read under the same lock. So this cannot happen. Fail
-            // rather than guess.
+            // This cannot happen: a queued Accept is always marked as pending, and the key has stayed locked. Fail rather than
+            // guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
-            // Write only one Accept per key at a time. With two, the later could fail first and clear the key's pending mark. The
-            // next Prepare would then miss the earlier one, which is still being written.
+            // Write only one Accept per key at a time. Suppose that two were in flight, and the second failed quickly. The key
+            // would no longer be marked as pending, so the next Prepare would overlook the first Accept.
             (Accepting::Append, Some(earlier)) => return Ok(AdmissionOutcome::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
@@ -280,11 +279,11 @@ impl DiskReplica {
         done
     }
 
-    /// Raises the disk's horizon (its stored time limit on promises) after an Accept. Runs in the background, and one write per
-    /// second covers all Accepts.
+    /// Raises the disk's horizon after an Accept, in the background. The horizon is the disk's stored time limit on promises. One
+    /// disk write per second is enough for all Accepts.
     ///
-    /// A rolled-back snapshot of this disk is recognised by its lower horizon, so the horizon must rise as data is written.
-    /// Promises usually raise it, but some Accepts, such as repairs, come without one.
+    /// The horizon must keep rising as data is written, because a lower horizon is what exposes a rolled-back snapshot. Most
+    /// writes raise the horizon with their promise, but repairs may come without a promise.
     async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.raise_after_accept(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
@@ -364,8 +363,9 @@ impl DiskReplica {
         found.await.map_err(node_error)
     }
 
-    /// Returns a key's current row, given an earlier lookup that may be stale. Uses only memory, so it can be called under a
-    /// lock. Returns `Some(None)` if the key has no row, and `None` if the lookup is too old and must be repeated.
+    /// Brings `found`, an earlier lookup of a key's row, up to date. This uses only memory, so it may be called under a lock.
+    ///
+    /// Returns `Some(None)` if the key has no row. Returns `None` if `found` is too old, and the caller must repeat the lookup.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
             RowLookup::Is(row) => Some(row),
@@ -388,7 +388,7 @@ enum AdmissionOutcome {
     OnItsWay(watch::Receiver<AcceptOutcome>),
     /// Another Accept of the same key is being written. Try again when it has finished.
     Behind(watch::Receiver<AcceptOutcome>),
-    /// The row may have changed since it was looked up.
+    /// The earlier lookup of the key's row may be stale. Repeat the lookup, and try again.
     FindAgain,
 }
 
@@ -399,10 +399,10 @@ enum Wait {
     Horizon,
 }
 
-/// Returns the earliest time at which the value `state` may be accepted, or 0 if there is no such limit. A value has one if it is
-/// valid only after an object lock has expired.
+/// Returns the earliest time at which `state` may be accepted, or 0 for any time. A state has such a time if it is valid only
+/// after an object lock has expired.
 ///
-/// The oldest format (feature level 0) cannot hold such a time, so states in that format are not decoded.
+/// States in the oldest format cannot hold this time, so they are not decoded.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {
     let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level::FIRST);
     let state = may_name.then(|| KeyState::decode(state).ok()).flatten();

@@ -13,8 +13,10 @@ use ringfort_wire::message::{RestoreMark, SurveyCopyReply};
 use std::path::Path;
 
 impl DiskReplica {
-    /// Applies a layout, and saves it in a file on the disk. If the layout adds the disk to a partition, the file is saved first.
-    /// Otherwise a backup could contain data of that partition, with a layout that does not list the disk as a member.
+    /// Applies a layout, and saves it in a file on the disk.
+    ///
+    /// If the layout adds the disk to a partition, the file is saved first. Otherwise a backup could capture the new partition's
+    /// data together with the old layout, in which the disk is not a member.
     pub(super) async fn adopt_and_store(&self, layout: &Layout) -> Result<(), EngineError> {
         if self.start().mark.lock().is_pending {
             self.change_mark(|mark| mark.is_pending = false).await?;
@@ -39,8 +41,8 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Applies `change` to the disk's restore mark (what it remembers of its last restore from a backup), first in its file and
-    /// then in memory.
+    /// Applies `change` to the disk's restore mark, first on disk and then in memory. The mark describes the disk's last restore
+    /// from a backup.
     pub(crate) async fn change_mark(
         &self,
         change: impl FnOnce(&mut RestoreMark),
@@ -78,8 +80,8 @@ impl DiskReplica {
         }
     }
 
-    /// Returns the partitions in which this disk has yet to merge the data of other restored disks, in order. Each comes with the
-    /// disk's identity as a member.
+    /// Returns the partitions that this disk must still merge after a restore from backups, in order. Merging brings in the data
+    /// of the other restored disks. Each `Replica` is this disk's identity in that partition.
     pub(crate) fn unmerged(&self) -> Vec<(PartitionId, Replica)> {
         Vec::from_iter(self.inner.members.unmerged.read().clone())
     }

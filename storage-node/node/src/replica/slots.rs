@@ -37,12 +37,14 @@ pub(super) struct Shard {
 struct Entry {
     promised: Ballot,
     promised_ms: u64,
-    /// The highest ballot whose writer has said that it will send no Accept. Competing writers need not wait for ballots up to
-    /// it.
+    /// The highest ballot that was withdrawn, meaning that its writer will send no Accept. Competing writers need not wait for
+    /// this ballot or lower ones.
     withdrawn: Ballot,
     pending: Option<PendingAccept>,
-    /// Wakes competing writers when an Accept for this key arrives, has been written or has failed, or when its writer says that
-    /// none will come. It is created only when a writer has to wait, which is rare.
+    /// Wakes the writers that wait for this key. It fires when an Accept arrives, is written or fails, and when a ballot is
+    /// withdrawn.
+    ///
+    /// Waiting is rare, so the `Notify` is created on first use.
     changed: OnceCell<Arc<Notify>>,
 }
 
@@ -100,8 +102,11 @@ impl Shard {
         Some(fate.subscribe())
     }
 
-    /// Checks whether another writer got a promise less than `hold_ms` ago, and has not sent its Accept yet. If so, returns a
-    /// future that resolves when that changes, and how many milliseconds are left to wait.
+    /// Checks whether a Prepare should wait for another writer's Accept. It should if that writer got its promise less than
+    /// `hold_ms` ago, and the Accept has not arrived.
+    ///
+    /// If so, returns a future and the milliseconds left to wait. The future resolves when the other writer sends its Accept or
+    /// withdraws.
     pub(super) fn awaited(
         &self,
         key: &RowKey,
@@ -154,8 +159,8 @@ impl Shard {
             fate: OnceCell::new(),
         });
         entry.tell_changed();
-        // Evict only after setting `pending`, because pending entries are never evicted. If this entry were, the next Prepare
-        // could miss this Accept.
+        // Evict only now, when `pending` protects this entry from eviction. Without the entry, the next Prepare could overlook
+        // this Accept.
         self.evict_old_promises();
     }
 
@@ -189,8 +194,8 @@ impl Shard {
         }
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
-        // Drop the entry if its promise would hold without it. A key without an entry counts as having promised the ballot of its
-        // stored row, or `forgotten` if that is higher.
+        // Drop the entry, unless that would lower the key's promise. Without an entry, the promise is the higher of two ballots:
+        // that of the stored row, and `forgotten`.
         let promised = entry.promised;
         let highest = promised.max(entry.withdrawn);
         if entry.pending.is_none() && highest <= durable.max(self.forgotten) {

@@ -1,13 +1,13 @@
-//! Detects an *old copy* of a disk, such as a rolled-back snapshot or a clone that was started twice
-//! (docs/internals/design/disks.md).
+//! Detects an *old copy* of a disk, such as a rolled-back snapshot or a clone (docs/internals/design/disks.md).
 //!
-//! Each start of a disk gets a random id. The disk may vote only once the control set (the nodes that decide the layout) has
-//! confirmed that start. An old copy is exposed because it does not know the id that was confirmed last. The disk writes its ids
-//! at two points:
-//! 1. Before it asks the control set, it adds this start's id to the list of unconfirmed starts.
-//! 2. After confirmation, and before it votes, it replaces all stored ids with this one.
+//! Each start of a disk gets a random id. The cluster must confirm that id before the disk may vote. The cluster recognises an
+//! old copy because the copy does not know the last confirmed id.
 //!
-//! After a crash between the two, the id is still in the list. So the next start knows it, and is confirmed.
+//! The disk stores the new id in two steps:
+//! 1. Before asking the cluster, it adds the id to its list of unconfirmed starts.
+//! 2. After the confirmation, and before voting, it replaces all stored ids with the new id.
+//!
+//! A crash between the steps is harmless. The id is still in the list, so the disk knows it at the next start.
 
 use super::live_copy::{is_live_copy, note_running};
 use parking_lot::Mutex;
@@ -24,17 +24,20 @@ const FORMAT_VERSION: u8 = 1;
 /// How many unconfirmed starts are remembered.
 const UNFINISHED_MAX: usize = 1_024;
 
-/// One start-up of a disk: its id, and whether the cluster has confirmed that the disk is not an outdated copy, such as a
-/// rolled-back snapshot.
+/// One start-up of a disk, with its id and its confirmation status.
+///
+/// At each start-up, the cluster must confirm that the disk is not an outdated copy, such as a rolled-back snapshot.
 #[derive(Debug)]
 pub(crate) struct Start {
     path: PathBuf,
     own: BootId,
-    /// The ids of earlier starts that were recorded on the disk.
+    /// The ids of the disk's earlier start-ups, as read from its `boot` file.
     known: Vec<BootId>,
     standing: Mutex<StartStanding>,
-    /// Identifies the layout that confirmed this start, by its era (which forced recoveries raise) and version. Older layouts
-    /// naturally list an earlier start for this disk, so they do not indicate that a clone is running.
+    /// The era and version of the layout that confirmed this start.
+    ///
+    /// If this layout or a later one lists a different start, a clone of the disk has run. In older layouts, a different start is
+    /// normal.
     confirmed_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
     was_live_copy: bool,
@@ -64,8 +67,10 @@ struct BootRecord {
 ringfort_pins::pin!("file-boot", types: [BootRecord]);
 
 impl Start {
-    /// Durably records a new start in the disk's folder. Blocks. If the record of earlier starts is damaged, the disk's history
-    /// is unknown, and the cluster will treat the disk as an outdated copy, like a rolled-back snapshot.
+    /// Durably adds `own`, the id of this start-up, to a file in the disk's folder. Blocks.
+    ///
+    /// If that file is damaged, the ids of earlier start-ups are lost. The cluster then treats the disk like a rolled-back
+    /// snapshot.
     ///
     /// # Errors
     /// If the file cannot be read or written.
@@ -127,22 +132,25 @@ impl Start {
         self.own
     }
 
-    /// Returns the ids of earlier starts that were recorded on the disk.
+    /// Returns the ids of the disk's earlier start-ups, as read from its `boot` file.
     pub(crate) fn known(&self) -> &[BootId] {
         &self.known
     }
 
-    /// Whether a layout is consistent with this start. `place` is the layout's era and version, and `named` is the start that
-    /// it records for this disk. A mismatch means that another copy of the disk has started since.
+    /// Checks a layout against this start-up of the disk. Returns `false` if the layout shows that a clone of the disk has
+    /// started since.
+    ///
+    /// `place` is the layout's era and version. `named` is the start id that the layout lists for this disk.
     pub(crate) fn agrees_with(&self, place: (Era, u64), named: Option<BootId>) -> bool {
         place < *self.confirmed_at.lock() || named.is_none_or(|named| named == self.own)
     }
 
-    /// Records that the cluster has confirmed this start, in the layout whose era and version are `place`. Blocks; the disk may
-    /// vote once it returns.
+    /// Durably records that the cluster has confirmed this start. Afterwards the disk may vote. Blocks.
+    ///
+    /// `place` is the era and version of the layout that contains the confirmation.
     ///
     /// # Errors
-    /// If the file cannot be written; the disk may not vote then.
+    /// If the file cannot be written. The disk may not vote then.
     pub(crate) fn finish(&self, place: (Era, u64)) -> Result<(), FileError> {
         *self.confirmed_at.lock() = place;
         let noted = BootRecord {
@@ -161,8 +169,10 @@ impl Start {
         self.was_live_copy && !self.was_old_copy()
     }
 
-    /// Records in the disk's folder whether the disk is running. Blocks. Does nothing if the folder was copied from a running
-    /// disk, because that would erase the evidence, which the next start must find too.
+    /// Records in the disk's folder whether the disk is running. Blocks.
+    ///
+    /// Does nothing if the folder was copied from a running disk. The existing record is the evidence of that copying, and the
+    /// next start must find it too.
     pub(crate) fn note_running(&self, is_running: bool) {
         if let Some(folder) = self.folder().filter(|_| !self.is_live_copy()) {
             note_running(folder, is_running);
@@ -190,11 +200,11 @@ impl Start {
     }
 }
 
-/// Makes room in the list of unconfirmed starts by dropping entries from its middle.
+/// Makes room in the list of unconfirmed starts, by dropping entries from the middle.
 ///
-/// The cluster may have confirmed a start whose reply was lost, and the disk must still know the last one confirmed. The list
-/// grows long while the cluster is unreachable. So that start is near the beginning (before the outage) or near the end (after
-/// it).
+/// The cluster may in fact have confirmed some of these starts, if its replies were lost. The disk must not forget the last such
+/// start. The list grows long during an outage of the cluster, when nothing is confirmed. So the start that matters came before
+/// or after the outage, and is near one end of the list.
 fn thin(unfinished: &mut Vec<BootId>) {
     if let Some(surplus) = (unfinished.len() + 1).checked_sub(UNFINISHED_MAX) {
         let from = (unfinished.len() - surplus) / 2;
@@ -253,7 +263,7 @@ mod tests {
         }
         assert!(!start.agrees_with((Era(0), 7), Some(boot(3))));
         assert!(!start.agrees_with((Era(1), 1), Some(boot(3))));
-        // A layout from before this start was confirmed may name another start.
+        // Layout 6 predates the confirmation in layout 7, so it may list a different start id.
         assert!(start.agrees_with((Era(0), 6), Some(boot(3))));
     }
 

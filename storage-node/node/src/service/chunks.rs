@@ -30,8 +30,9 @@ pub(super) async fn store_chunk(
     disk.store_chunk(request, data, caching).await
 }
 
-/// Whether it is useful to cache a new chunk on this replica, because the gateway that writes it would also read it from here. A
-/// gateway in this process prefers to read from this node's disks.
+/// Whether the gateway that writes a chunk would later read it from this replica. Only then is the chunk worth caching here.
+///
+/// A gateway in this process prefers to read from this node's disks.
 fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
     if let Some(id) = PieceId::parse(request.chunk.id.0)
         && let Piece::Fragment(index) = id.piece()

@@ -57,8 +57,8 @@ impl Service for Node {
         let node = self.clone();
         let timer = self.time_served(&request);
         let share = share_of(&request).and_then(|share| Some((share, self.coordinator()?)));
-        // The future of `answer` is as large as its largest branch. So the most frequent requests get small futures of their
-        // own.
+        // Give the most frequent requests small futures of their own. The future of `answer` is large, because it must fit every
+        // kind of request.
         let work: BoxFuture<Answer> = match request {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
             Request::Accept(request) => Box::pin(accept(node, request, payload)),
@@ -78,8 +78,8 @@ impl Service for Node {
         let latest = Instant::now() + HELD_BACK_MAX;
         Box::pin(Account::scope(share, percent_of(share, by), async move {
             let answer = work.await;
-            // Hold the reply back until background work is within its share of disk time again. If the wait times out, the
-            // remaining excess delays the next request.
+            // Throttle background work: delay the reply while that work is over its share of disk time. If the wait times out,
+            // the next request serves the rest of the delay.
             let _ = timeout_at(latest, next_turn()).await;
             answer
         }))

@@ -142,8 +142,8 @@ async fn a_shard_that_is_not_held_here_is_not_compared() {
     assert_eq!(reply.unwrap_err().code, NodeErrorCode::Malformed);
 }
 
-/// Both disks hold every key, but each is asked to list only half of the shards. A page must not end after skipping a key on one
-/// disk and before listing it from the other, or the listing would miss that key.
+/// Both disks hold every key, but each disk is asked to list only half of the shards. So each key is skipped on one disk and
+/// listed from the other. A page must not end with a key that was skipped but not yet listed, or that key would be missed.
 #[tokio::test]
 async fn a_page_of_two_disks_shows_every_key_that_it_has_passed() {
     let rigs = [

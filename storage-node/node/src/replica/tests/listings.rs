@@ -206,8 +206,8 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
     assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
     assert_eq!(engine.walk_index(None).await.unwrap(), None);
 
-    // A freshly copied index lacks the secondary lists that tell which keys have uploads, as does an index that the first release
-    // wrote. The listing then examines every row.
+    // An index normally has a secondary list of the keys with uploads. A freshly copied index lacks that list, like an index from
+    // the first release. Without the list, every row must be examined.
     engine.renew_index(None).await.unwrap();
     assert_eq!(sparse(&rig, None).await, (changed.into(), 21));
     while engine.list_once().await.unwrap() {

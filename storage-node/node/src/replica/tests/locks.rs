@@ -25,8 +25,8 @@ fn is_locked(reply: &AcceptReply) -> bool {
     matches!(reply, AcceptReply::Refused(refusal) if refusal.reason == Reason::Locked)
 }
 
-/// A write that relies on an object lock having expired is refused until the replica's own clock reaches that time. This holds
-/// even if the write's ballot is later, and for repairs (which have no `born` time) as well as new writes.
+/// Some writes are valid only after an object lock has expired. The replica must judge the expiry by its own clock, not by the
+/// time in the write's ballot. The test checks this for a repair and for a new write.
 #[tokio::test]
 async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     let rig = Rig::new().await;
@@ -46,8 +46,8 @@ async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
     assert_eq!(accepted, AcceptReply::Accepted);
 }
 
-/// Once the replica has accepted a write that relied on an object lock having expired, it must acknowledge a repeat of that
-/// write, even if its clock has since been set back.
+/// The replica accepts a write that is valid only because an object lock has expired. Then its clock is set back to before the
+/// expiry. The replica must still acknowledge a repeat of that write.
 #[tokio::test]
 async fn what_ended_a_lock_in_time_is_acknowledged_again() {
     let rig = Rig::new().await;

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// A row may change after it was looked up, and `row_now` must never return the stale value. While the change is in memory, it
-/// returns the new row. Once a checkpoint has moved the change to the index file, it asks for a new lookup.
+/// A row may change after it was looked up, and `row_now` must never return the stale value. While the change is in memory,
+/// `row_now` returns the new row. After a checkpoint, the change is only in the index file, so `row_now` asks for a new lookup.
 #[tokio::test]
 async fn a_row_that_was_found_is_not_taken_for_a_newer_one() {
     let rig = Rig::new().await;

@@ -49,8 +49,10 @@ async fn the_same_accept_again_is_acknowledged_again() {
     );
 }
 
-/// A second Accept for a key must wait until the first is written. Otherwise it could fail at once on a full disk while the first
-/// is being synced. A Prepare at that moment would then miss the first value, although that is acknowledged in the end.
+/// A second Accept for a key must wait until the first Accept is written.
+///
+/// Suppose that it did not wait, and failed at once on a full disk. The key would look idle while the first Accept was still
+/// being synced. A Prepare could then overlook a value that is about to be acknowledged.
 #[tokio::test]
 async fn an_accept_waits_for_the_one_that_is_on_its_way() {
     let rig = Rig::with(EngineOptions {
@@ -177,8 +179,8 @@ async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promise
     }
 }
 
-/// After a restart, a disk refuses all ballots up to a stored time (its horizon). That time must follow the ballots that the disk
-/// was asked to promise, not its own clock. Otherwise a clock that is a day ahead would make it refuse normal ballots for a day.
+/// After a restart, a disk refuses all ballots up to a stored time, its horizon. The horizon must be based on the promised
+/// ballots, not on the disk's clock. Otherwise a disk whose clock is a day ahead would refuse normal ballots for a day.
 #[tokio::test]
 async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() {
     let rig = Rig::new().await;

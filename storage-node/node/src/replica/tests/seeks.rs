@@ -33,8 +33,8 @@ async fn cold(index_cache_bytes: usize) -> Rig {
         body: vec![7; 3_000].into(),
     });
     write(rig.replica.engine(), rows);
-    // Add partitions that hold only chunks. A scan of the one partition that has rows covers all of the disk's rows, and these
-    // partitions must not make the engine treat it as a scan of a small part of them.
+    // Add partitions that hold chunks but no rows. All rows are still in `PARTITION`. So the engine must still treat a scan of
+    // `PARTITION` as a scan of all rows, not of a small share.
     write(rig.replica.engine(), (0..16).map(chunk));
     rig.replica.engine().checkpoint().await.unwrap();
     rig
